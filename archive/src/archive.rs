@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_proto::patterns;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -23,7 +24,7 @@ pub struct Manifest {
     pub cluster_id: String,
     /// The number of groups that the cluster was created with.
     pub groups: u32,
-    /// The logs that are archived, sorted.
+    /// The logs that are archived, sorted. They change only when they are extended to whole topics.
     pub patterns: Vec<String>,
 }
 
@@ -50,10 +51,13 @@ impl Manifest {
     /// Whether a pattern matches the log.
     #[must_use]
     pub fn covers(&self, log: &str) -> bool {
-        self.patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
-            Some(prefix) => log.starts_with(prefix),
-            None => log == pattern,
-        })
+        self.patterns.iter().any(|pattern| patterns::matches(pattern, log))
+    }
+
+    /// Whether an extension to whole topics can add this log.
+    pub(crate) fn may_gain(&self, log: &str) -> bool {
+        let mut topics = self.patterns.iter().flat_map(|pattern| patterns::may_divide(pattern));
+        topics.any(|topic| patterns::matches(&patterns::of_topic(topic), log))
     }
 
     fn checksum(&self) -> u32 {
@@ -108,6 +112,7 @@ impl Archive {
 
     /// Opens an archive for writing, and creates it if the location is empty. Refuses the archive
     /// of other logs, and a store that would let two writers create the same object.
+    /// An archive that has only a part of a topic in `patterns` is extended to all of it.
     pub async fn open_or_create(
         store: Store,
         cluster_id: &[u8],
@@ -142,13 +147,21 @@ impl Archive {
             let archive = found.cluster_id.clone();
             return Err(Error::OtherCluster { location, archive, cluster: wanted.cluster_id });
         }
-        if found.patterns != wanted.patterns {
+        let Some(mut patterns) = patterns::joined(&found.patterns, &wanted.patterns) else {
             return Err(Error::OtherPatterns { location, patterns: found.patterns.clone() });
-        }
+        };
         if !is_new {
             archive.store.check_atomic_creation().await?;
         }
-        Ok(archive)
+        if patterns::topics_in(&patterns) == patterns::topics_in(&found.patterns) {
+            return Ok(archive);
+        }
+        patterns.sort();
+        archive
+            .store
+            .put(layout::MANIFEST, Manifest { patterns, ..found.clone() }.encode())
+            .await?;
+        Self::open(archive.store).await
     }
 
     /// What the archive is a copy of.
@@ -165,7 +178,7 @@ impl Archive {
 
     /// Fails if the archive was removed, unmounted or replaced since it was opened.
     pub(crate) async fn check_present(&self) -> Result<()> {
-        if Self::open(self.store.clone()).await?.manifest != self.manifest {
+        if Self::open(self.store.clone()).await?.manifest.id != self.manifest.id {
             return Err(not_an_archive(&self.store, "another one has replaced it. Start again"));
         }
         Ok(())

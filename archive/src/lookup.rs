@@ -198,7 +198,11 @@ impl Lookup {
         search: &(dyn Fn(Arc<Snapshot>) -> BoxFuture<'a, Result<Option<T>>> + Sync + 'a),
     ) -> Result<Answer<T>> {
         let archive = self.archive().await?;
-        if !archive.manifest().covers(&key.0) {
+        let is_covered = archive.manifest().covers(&key.0)
+            // The archive may have been extended since it was opened.
+            || archive.manifest().may_gain(&key.0)
+                && Archive::open(self.0.store.clone()).await?.manifest().covers(&key.0);
+        if !is_covered {
             return Ok(Answer::Absent);
         }
         // What looks like damage may be a chain that was deleted meanwhile.

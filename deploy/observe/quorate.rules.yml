@@ -334,6 +334,15 @@ groups:
             `quorate archive verify` lists the affected logs. Check the store, and what else writes to it. See
             docs/backup.md#alarms.
 
+      - alert: QuorateTopicCopiedInPart
+        expr: max by (cluster, name) (max_over_time(quorate_alarm{name=~"archive_partial|link_partial"}[1m])) == 1
+        labels: {severity: warn}
+        annotations:
+          summary: An archive or a link covers only some partitions of a topic ({{ $labels.name }})
+          description: >-
+            A restore or a failover would lack the other partitions. The status of the archive or the link names
+            the topic, and the command that adds them. See docs/whole-topics.md#extend-a-partial-archive-or-link.
+
   - name: quorate-links
     interval: 15s
     rules:

@@ -436,6 +436,18 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateArchiveDamaged",alertstate="firing",archive="two",severity="warn"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m}
 
+  - name: a link that copies a part of a topic, until it is extended
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="link_partial"}', values: '1x10 0x20'}
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="archive_partial"}', values: '0x30'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateTopicCopiedInPart",alertstate="firing",cluster="one",name="link_partial",severity="warn"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 6m}
+
   - name: a link that is old, one that a node has no proof for, a restarted node, and a link without a limit
     interval: 15s
     input_series:

@@ -21,18 +21,6 @@ pub const ALL: &[Known] = &[
         what: "an archive keeps the time of an archiver whose clock was ahead",
     },
     Known {
-        name: "topic-mirrored-in-part",
-        what: "a link that names a topic copies only partition 0",
-    },
-    Known {
-        name: "topic-archived-in-part",
-        what: "an archive that names a topic stores only partition 0",
-    },
-    Known {
-        name: "topic-restored-in-part",
-        what: "a restore that names a topic brings back only partition 0",
-    },
-    Known {
         name: "promotion-unnoticed",
         what: "a promotion keeps the leader epoch, so Kafka's consumers can't notice the fork",
     },

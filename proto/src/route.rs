@@ -125,11 +125,11 @@ impl Layout {
         self.with_residue(self.log_groups() - self.modulus())
     }
 
-    /// Whether a log that matches `pattern` can belong to `group`. A pattern is a name, or a prefix
-    /// followed by `*`.
+    /// Whether a log that matches `pattern` can belong to `group`. A pattern is a name, a prefix
+    /// followed by `*`, or a topic's.
     #[must_use]
     pub fn may_hold(self, group: u32, pattern: &str) -> bool {
-        match pattern.strip_suffix('*') {
+        match pattern.strip_suffix(['*', '#']) {
             None => self.group_of(pattern) == group,
             Some(tagged) if routing_key(tagged) != tagged => self.group_of(tagged) == group,
             Some(prefix) => self.residue(group).is_some() || AUDIT_LOG.starts_with(prefix),

@@ -95,6 +95,12 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// Reads the number of a form, from 1 to `highest`.
+    pub(crate) fn version_up_to(&mut self, highest: u8) -> Result<u8, Malformed> {
+        let known = Some(self.u8()?).filter(|form| (1..=highest).contains(form));
+        known.ok_or(Malformed("a format version this build does not know"))
+    }
+
     /// What [`put_text`] wrote.
     pub(crate) fn text(&mut self) -> Result<&'a str, Malformed> {
         let length = usize::from(self.u8()?);

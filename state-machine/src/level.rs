@@ -173,6 +173,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Principal, 2, FormatLevel::CURSORS), // with a limit on what it stores
     (Form::Principal, 3, FormatLevel::MIRRORS), // with the action `replicate`
     (Form::Principal, 4, FormatLevel::KAFKA),   // with the action `delegate`
+    (Form::Principal, 5, FormatLevel::SAFEGUARDS), // with a rule about a topic
     (Form::Access, 1, FormatLevel::ACCESS),
     (Form::Cursor, 1, FormatLevel::CURSORS),
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
@@ -180,7 +181,9 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Cursor, 4, FormatLevel::KAFKA), // with a commit
     (Form::Cursors, 1, FormatLevel::CURSORS),
     (Form::Archives, 1, FormatLevel::COPIES),
+    (Form::Archives, 2, FormatLevel::SAFEGUARDS), // with partial topics
     (Form::Links, 1, FormatLevel::MIRRORS),
+    (Form::Links, 2, FormatLevel::SAFEGUARDS), // with a topic's pattern
     (Form::Row, 1, FormatLevel::TABLES),
     (Form::JointStep, 1, FormatLevel::SPLITS),
     (Form::Placement, 1, FormatLevel::SPLITS),

@@ -12,6 +12,7 @@
 //! | `keys`, `values`, `digest`, `clock` | the stored state |
 //! | `apply`, `change`, `read` | how entries change the state, and how it is read |
 //! | `view`, `memory`, `rocks`, `image`, `store` | where the state is kept |
+//! | `topic` | which logs are the partitions of a topic, for rules and links |
 //! | `planted` | faults that tests switch on |
 //!
 //! Each feature has a folder. Its `commands.rs` has every command's definition, answer, codec, format
@@ -68,6 +69,7 @@ pub mod rocks;
 pub mod split;
 pub mod store;
 pub mod table;
+pub mod topic;
 pub mod types;
 pub mod values;
 pub mod view;

@@ -427,6 +427,7 @@ fn reports_replace_each_other_and_are_limited() {
         max_exposure_ms: 1,
         gaps,
         damaged: true,
+        partial_topics: 0,
     };
     let by = |n: usize, report| ReportArchive { name: id(&format!("a{n:02}")).name, report };
     (0..MAX_ARCHIVES).for_each(|n| drop(group.ok(by(n, Some(report(0))))));

@@ -8,6 +8,7 @@ mod copies;
 mod counting;
 mod entry;
 mod golden;
+mod mirrored_topics;
 mod mirrors;
 mod producers;
 mod properties;

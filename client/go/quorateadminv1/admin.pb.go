@@ -212,6 +212,7 @@ type Rule struct {
 	Actions []string `protobuf:"bytes,1,rep,name=actions,proto3" json:"actions,omitempty"`
 	// An exact name, a prefix that ends with '/', ':' or '.' and a '*' ("orders/*"), or "*". The actions
 	// observe, operate, access, delegate and admin concern the cluster and need "*".
+	// From format level 14 on, "orders/#" names a topic: the logs "orders" and "orders/1" to "orders/9999".
 	Logs          string `protobuf:"bytes,2,opt,name=logs,proto3" json:"logs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1188,7 +1189,9 @@ type LinkStatus struct {
 	// Source with `max_loss_ms`: the age of the oldest unconfirmed append, as of the group's last entry. Absent: none.
 	UnconfirmedMs *uint64 `protobuf:"varint,14,opt,name=unconfirmed_ms,json=unconfirmedMs,proto3,oneof" json:"unconfirmed_ms,omitempty"`
 	// Copy: absent if no runner has contacted this node since it started or got this role, or if the runner has left.
-	Runner        *RunnerStatus `protobuf:"bytes,15,opt,name=runner,proto3" json:"runner,omitempty"`
+	Runner *RunnerStatus `protobuf:"bytes,15,opt,name=runner,proto3" json:"runner,omitempty"`
+	// The topics that begin in this group, and of which the links to the peer cover only some partitions.
+	PartialTopics []string `protobuf:"bytes,16,rep,name=partial_topics,json=partialTopics,proto3" json:"partial_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1324,6 +1327,13 @@ func (x *LinkStatus) GetUnconfirmedMs() uint64 {
 func (x *LinkStatus) GetRunner() *RunnerStatus {
 	if x != nil {
 		return x.Runner
+	}
+	return nil
+}
+
+func (x *LinkStatus) GetPartialTopics() []string {
+	if x != nil {
+		return x.PartialTopics
 	}
 	return nil
 }
@@ -6355,7 +6365,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\x12<\n" +
 	"\tplacement\x18\x15 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\tplacement\x123\n" +
 	"\x05scrub\x18\x19 \x01(\v2\x1d.quorate.admin.v1.ScrubStatusR\x05scrubB\x16\n" +
-	"\x14_certificate_ends_ms\"\xfd\x03\n" +
+	"\x14_certificate_ends_ms\"\xa4\x04\n" +
 	"\n" +
 	"LinkStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -6374,7 +6384,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x0fskipped_records\x18\f \x01(\x04R\x0eskippedRecords\x12\x1a\n" +
 	"\x06age_ms\x18\r \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12*\n" +
 	"\x0eunconfirmed_ms\x18\x0e \x01(\x04H\x01R\runconfirmedMs\x88\x01\x01\x126\n" +
-	"\x06runner\x18\x0f \x01(\v2\x1e.quorate.admin.v1.RunnerStatusR\x06runnerB\t\n" +
+	"\x06runner\x18\x0f \x01(\v2\x1e.quorate.admin.v1.RunnerStatusR\x06runner\x12%\n" +
+	"\x0epartial_topics\x18\x10 \x03(\tR\rpartialTopicsB\t\n" +
 	"\a_age_msB\x11\n" +
 	"\x0f_unconfirmed_ms\"\x98\x01\n" +
 	"\fRunnerStatus\x12\x12\n" +

@@ -9,10 +9,10 @@ pub use quorate_proto::{
     admin::v1::{LinkRole, LinkStatus, RunnerStatus},
     copy::v1::{
         ArchiveReport, BeginCopy, ChangeLinkResponse, Confirm, CopyRequest, CreateLink,
-        CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, FinishCopy, Fork,
-        KnownLog, LinkKey, LinkLimits, ListLinksResponse, LogChange, LogCopy, LogState, LogUpdate,
-        MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse, ProvenGroup, Rows,
-        Salvaged, StartRun, Unconfirmed, Voters, change_link_request::Change,
+        CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, ExtendLink,
+        FinishCopy, Fork, KnownLog, LinkKey, LinkLimits, ListLinksResponse, LogChange, LogCopy,
+        LogState, LogUpdate, MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse,
+        ProvenGroup, Rows, Salvaged, StartRun, Unconfirmed, Voters, change_link_request::Change,
     },
     v1::{Row, TableLimits},
 };

@@ -45,11 +45,12 @@ pub enum AccessCommand {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate access add billing --allow 'append,read:orders/*' --allow read:prices\n  \
+    quorate access add shop --allow 'append,read:payments/#'\n  \
     quorate access add monitoring --allow observe\n  \
     quorate access add billing --only --allow read:prices\n  \
     quorate access add billing --bytes-per-s 10m --stored-bytes 50GiB\n\n\
     A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*' \
-    (orders/*), or '*' alone.\n\
+    (orders/*), a topic with all its partitions (payments/#), or '*' alone.\n\
     Actions on logs:     read append fence trim create delete configure replicate\n\
     On the whole cluster, without LOGS:  observe operate access delegate admin\n\
     Anything that no rule allows is refused. The principal authenticates with a certificate \

@@ -39,4 +39,5 @@ mod terminal;
 mod text_in_out;
 mod topics;
 mod trouble;
+mod whole_topics;
 mod workers;

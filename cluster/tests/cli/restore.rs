@@ -3,7 +3,7 @@
 mod advice;
 mod placed;
 mod resume;
-mod survivors;
+pub mod survivors;
 mod tables;
 
 use std::{iter::once, time::Duration};

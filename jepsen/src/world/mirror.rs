@@ -7,6 +7,7 @@ use std::{fs, path::PathBuf, process::Command, sync::Arc, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use quorate_client::{Consistency, LogInfo};
+use quorate_proto::patterns;
 
 use super::{
     World,
@@ -26,7 +27,7 @@ const CHAIN: &str = "onward";
 /// The logs of all workloads; a link takes at most 16 patterns. Each site keeps its own logs of
 /// faults and of Kafka's gateways. The offsets of consumer groups are cursors, so they are copied.
 const PATTERNS: &[&str] = &[
-    "app.*",
+    "app.sdk.*",
     "app/*",
     "archive/*",
     "dr/*",
@@ -40,6 +41,9 @@ const PATTERNS: &[&str] = &[
     "recreated",
     "table",
 ];
+
+/// The application's topics. The links get only their names, before the topics exist.
+const TOPICS: &[&str] = &["app.orders", "app.profiles"];
 
 /// An age is counted in whole milliseconds at both of its ends.
 pub const GRAIN_MS: u64 = 2;
@@ -64,13 +68,13 @@ pub(super) async fn start(world: &World) -> Result<()> {
     if sites.is_empty() {
         return Ok(());
     }
-    let rules: Vec<_> = PATTERNS.iter().map(|pattern| format!("replicate:{pattern}")).collect();
+    let rules: Vec<_> = whole_patterns().map(|pattern| format!("replicate:{pattern}")).collect();
     let rules: Vec<_> = rules.iter().map(String::as_str).collect();
     try_join_all(sites.iter().map(|site| site.add_principal(PRINCIPAL, &rules))).await?;
     for (pair, link) in sites.windows(2).zip([LINK, CHAIN]) {
         let mut create = pair[1].cli(&["mirror", "create", link, "--from"])?;
         create.arg(pair[0].profile());
-        create.args(PATTERNS.iter().flat_map(|pattern| ["--logs", pattern]));
+        create.args(PATTERNS.iter().chain(TOPICS).flat_map(|pattern| ["--logs", pattern]));
         commands::run(create).await?;
     }
     add_runner(world, world.seed.fork("runner").below(2) as usize)?;
@@ -156,7 +160,13 @@ pub fn route(world: &World, from: &[Arc<Machine>], site: usize, route: Route) ->
 /// Whether the links copy this log.
 #[must_use]
 pub fn covers(log: &str) -> bool {
-    PATTERNS.iter().any(|own| own.strip_suffix('*').map_or(*own == log, |it| log.starts_with(it)))
+    whole_patterns().any(|pattern| patterns::matches(&pattern, log))
+}
+
+/// The links' patterns once the runners have extended them to the topics.
+fn whole_patterns() -> impl Iterator<Item = String> {
+    let topics = TOPICS.iter().copied().map(patterns::of_topic);
+    PATTERNS.iter().map(ToString::to_string).chain(topics)
 }
 
 /// The logs of the links that a site has. This works while the links are down.

@@ -96,6 +96,12 @@ alarms! {
     ArchiveDamaged: "archive_damaged" false 0
         "Verification has found missing or damaged objects in an archive."
         "See which logs are affected with `quorate archive verify URL`, and check the store. The alarm clears when the archiver has completed a new full copy.";
+    LinkPartial: "link_partial" false 5
+        "A link copies only some partitions of a topic."
+        "`quorate mirror status` names the topic. Add its other partitions with `quorate mirror extend LINK --from OTHER_PROFILE`.";
+    ArchivePartial: "archive_partial" false 0
+        "An archive covers only some partitions of a topic."
+        "`quorate archive status URL` names the topic, and prints the command that extends the archive.";
     DiskFilling: "disk_filling" false 0
         "The data disk has less than 10 % and less than 20 GiB free."
         "Set a retention on logs, trim them, or enlarge the disk.";
@@ -136,6 +142,8 @@ impl AlarmKind {
                 | Self::LinkBehind
                 | Self::ArchiveBehind
                 | Self::ArchiveGap
+                | Self::ArchivePartial
+                | Self::LinkPartial
                 | Self::ArchiveDamaged
         )
     }

@@ -21,6 +21,8 @@ pub struct Archive {
     pub max_exposure_ms: Option<u64>,
     pub gaps: u64,
     pub damaged: bool,
+    /// Topics of which it covers only some partitions.
+    pub partial_topics: u64,
 }
 
 impl Archive {
@@ -32,6 +34,7 @@ impl Archive {
             max_exposure_ms: Some(report.max_exposure_ms).filter(|ms| *ms != 0),
             gaps: report.gaps,
             damaged: report.damaged,
+            partial_topics: report.partial_topics,
         }
     }
 
@@ -46,6 +49,10 @@ impl Archive {
             1 => Some("has a gap".to_owned()),
             gaps => Some(format!("has {gaps} gaps")),
         }
+    }
+
+    fn partial(&self) -> Option<String> {
+        (self.partial_topics > 0).then(|| "covers only some partitions of a topic".to_owned())
     }
 
     fn damage(&self) -> Option<String> {
@@ -85,6 +92,7 @@ pub(super) fn alarms(archives: &[Archive]) -> impl Iterator<Item = (AlarmKind, S
         alarm(AlarmKind::ArchiveBehind, Archive::behind),
         alarm(AlarmKind::ArchiveGap, Archive::incomplete),
         alarm(AlarmKind::ArchiveDamaged, Archive::damage),
+        alarm(AlarmKind::ArchivePartial, Archive::partial),
     ];
     all.into_iter().flatten()
 }
@@ -107,7 +115,7 @@ mod tests {
 
     fn report(max_exposure_ms: u64, gaps: u64, damaged: bool) -> Report {
         let (location, complete_until) = ("s3://private".into(), TimestampMs(1_000_000));
-        Report { location, complete_until, max_exposure_ms, gaps, damaged }
+        Report { location, complete_until, max_exposure_ms, gaps, damaged, partial_topics: 0 }
     }
 
     fn texts(archives: &[Archive]) -> Vec<String> {

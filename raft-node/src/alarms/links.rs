@@ -35,6 +35,8 @@ pub struct Link {
     pub max_loss_ms: Option<u64>,
     /// The runner's text. `None` where it is hidden.
     pub problem: Option<String>,
+    /// It copies only some partitions of a topic.
+    pub has_partial_topic: bool,
 }
 
 fn role(row: &LinkStatus) -> &'static str {
@@ -67,6 +69,7 @@ impl Link {
             unconfirmed_ms: sources.iter().filter_map(|row| row.unconfirmed_ms).max(),
             max_loss_ms: sources.iter().map(|row| row.max_loss_ms).filter(|ms| *ms != 0).min(),
             problem: runner.map(|runner| runner.problem.clone()).filter(|text| !text.is_empty()),
+            has_partial_topic: rows.iter().any(|row| !row.partial_topics.is_empty()),
         }
     }
 
@@ -98,6 +101,14 @@ pub fn summarize<'a>(rows: impl IntoIterator<Item = &'a LinkStatus>) -> Vec<Link
         by_name.entry(row.name.as_str()).or_default().push(row);
     }
     by_name.into_iter().map(|(name, rows)| Link::of(name, &rows)).collect()
+}
+
+/// The text of the alarm about partial topics. It omits their names, because the status page needs
+/// no login.
+pub(super) fn partial(links: &[Link]) -> Option<String> {
+    let clause = |link: &Link| format!("{} copies only some partitions of a topic", link.name);
+    let clauses: Vec<_> = links.iter().filter(|link| link.has_partial_topic).map(clause).collect();
+    (!clauses.is_empty()).then(|| format!("Link {}.", clauses.join("; link ")))
 }
 
 /// Since when each copy's age has been unknown.

@@ -66,6 +66,8 @@ pub struct Facts {
     pub archives: Vec<Archive>,
     /// What is wrong with links to other sites.
     pub link_trouble: Option<String>,
+    /// Which links copy only a part of a topic.
+    pub partial_links: Option<String>,
     /// The alarms about damaged data.
     pub damage: Vec<(About, String)>,
 }
@@ -181,6 +183,7 @@ impl Facts {
         }
         found.extend(self.damage.iter().cloned());
         found.extend(self.link_trouble.clone().map(|text| (here(AlarmKind::LinkBehind), text)));
+        found.extend(self.partial_links.clone().map(|text| (here(AlarmKind::LinkPartial), text)));
         found.extend(archives::alarms(&self.archives).map(|(kind, text)| (here(kind), text)));
         found
     }
@@ -288,6 +291,7 @@ mod tests {
             (Facts { refused_per_s: Some(0.1), ..Facts::default() }, &["overloaded"]),
             (Facts { sync_ms: Some(101.0), ..Facts::default() }, &["slow_disk"]),
             (Facts { link_trouble: Some("why".into()), ..Facts::default() }, &["link_behind"]),
+            (Facts { partial_links: Some("why".into()), ..Facts::default() }, &["link_partial"]),
             (
                 Facts {
                     archives: vec![Archive { gaps: 1, ..Archive::default() }],

@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_proto::{
     admin::v1::{LinkRole, LinkStatus, RunnerStatus},
     copy::v1::{self as wire, change_link_request::Change},
+    patterns,
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
@@ -14,7 +15,7 @@ use quorate_state_machine::{
     limits::{MAX_GROUPS, MAX_LINK_PATTERNS, MAX_PAGE},
     mirror::{Link, LinkKey, LinkLimits, LinkName, Moment, Role},
     store::ReadView,
-    types::{GroupId, LogIndex, Term, TimestampMs, WriterEpoch},
+    types::{GroupId, LogIndex, LogName, Term, TimestampMs, WriterEpoch},
 };
 
 use super::{
@@ -22,7 +23,7 @@ use super::{
     context::{Context, Deadline},
     cursors::at_most,
     errors::{self, ApiError},
-    levels, read,
+    levels, logs, read,
     relay::{Errand, Gathered},
 };
 use crate::{layout::covers, raft::group::Leader, read::origin::RunnerReport};
@@ -94,6 +95,24 @@ pub(super) fn find(view: &ReadView, key: &LinkKey) -> Result<Link, ApiError> {
     })
 }
 
+/// The link's topics that begin in this group, and of which the peer gets only some partitions.
+fn partial_topics(group: GroupId, view: &ReadView, link: &Link) -> Result<Vec<String>, ApiError> {
+    let mut firsts = Vec::new();
+    for name in link.key.patterns.iter().flat_map(|pattern| patterns::may_divide(pattern)) {
+        if let Ok(name) = LogName::new(name)
+            && let Some(log) = view.log(&name)?.filter(|log| log.attributes_version > 0)
+        {
+            firsts.push(logs::info(group, &view.with_attributes(log)?));
+        }
+    }
+    if firsts.is_empty() {
+        return Ok(Vec::new());
+    }
+    let to_peer = view.links()?.into_iter().filter(|other| other.peer == link.peer);
+    let all: Vec<String> = to_peer.flat_map(|link| link.key.patterns).map(String::from).collect();
+    Ok(patterns::all_divided(&all, &firsts).into_iter().collect())
+}
+
 fn status(
     context: &Context,
     group: GroupId,
@@ -126,6 +145,7 @@ fn status(
         age_ms: context.origins.age(copy, applied).map(errors::age_ms),
         unconfirmed_ms: view.unconfirmed_ms(&link.key)?,
         runner,
+        partial_topics: partial_topics(group, view, link)?,
     })
 }
 
@@ -181,6 +201,7 @@ fn link_change(context: &Context, change: Option<Change>) -> Result<LinkChange, 
                 at: Moment { clock: TimestampMs(cut.clock_ms), led_ms: cut.led_ms },
             },
             Change::Delete(_) => LinkChange::Delete,
+            Change::Extend(_) => LinkChange::Extend,
         },
     )
 }
@@ -197,8 +218,11 @@ pub(super) async fn change(
     let replica = context.replicas.get(id)?;
     check_splits(context, &replica.group().view()?, request.link.as_ref())?;
     let (name, by) = (key.name.clone(), caller.name().map(ToString::to_string));
-    let (outcome, (link, _)) =
-        context.execute(id, caller.asks(ChangeLink { key, change }), deadline).await?;
+    let command = ChangeLink { key, change };
+    if command.concerns_topics() {
+        levels::needs(context, id, FormatLevel::SAFEGUARDS, "a whole topic").await?;
+    }
+    let (outcome, (link, _)) = context.execute(id, caller.asks(command), deadline).await?;
     if !matches!(change, LinkChange::Confirm { .. }) {
         tracing::info!(link = name.as_str(), group = id.0, by, ?change, "a link was changed");
     }
@@ -365,5 +389,25 @@ impl Needs for wire::ListForksRequest {
 impl Needs for wire::ProveRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         replicate(self.link.as_ref(), needs);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::topics;
+    use quorate_state_machine::topic;
+
+    use super::*;
+
+    #[test]
+    fn nodes_and_clients_agree_on_the_logs_of_a_topic() {
+        assert_eq!(topic::PARTITION_OF, topics::PARTITION_OF);
+        let pattern = patterns::of_topic("t");
+        let rule = Logs::parse(&pattern).unwrap();
+        let numbered = (0..=topics::MAX_PARTITIONS).map(|index| topics::log_name("t", index));
+        let odd = ["t/0", "t/01", "t/-1", "t/", "/1", "t/1/1", "tt/1", "t/x"].map(str::to_owned);
+        for name in numbered.chain(odd) {
+            assert_eq!(rule.contain(&name), patterns::matches(&pattern, &name), "{name}");
+        }
     }
 }

@@ -77,7 +77,7 @@ pub(crate) struct RunArgs {
     /// Store what has changed, and exit
     #[arg(long)]
     pub once: bool,
-    /// Archive only this log, or the logs that match a pattern such as 'orders/*'; can be repeated
+    /// Archive only this log or topic, or the logs that match a pattern such as 'orders/*'; can be repeated
     #[arg(long, value_name = "PATTERN", env = "QUORATE_ARCHIVE_LOGS")]
     #[arg(value_delimiter = ',', default_value = "*")]
     pub logs: Vec<String>,

@@ -1,6 +1,6 @@
 //! `quorate archive status`: what the store alone proves about an archive.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_archive::{Archive, Chain, Point, format::MissingGroup};
 use quorate_kit::{
@@ -8,6 +8,7 @@ use quorate_kit::{
     options::Global,
     output::{Align, Output, Table, units},
 };
+use quorate_proto::patterns;
 use serde::Serialize;
 
 use crate::{
@@ -35,6 +36,8 @@ struct Document {
     bytes: u64,
     /// The groups that this round lacks.
     missing_groups: Vec<u32>,
+    /// The topics of which it covers only some partitions.
+    partial_topics: BTreeSet<String>,
     chains: Vec<ChainView>,
     gaps: Vec<Gap>,
     damage: Vec<String>,
@@ -68,6 +71,7 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
     let mut chains = archive.chains().await.map_err(failure)?;
     let (mut logs, mut bytes, mut gaps) = (0, 0, Vec::new());
     let mut missing: Vec<MissingGroup> = Vec::new();
+    let mut partial_topics = BTreeSet::new();
     for chain in &mut chains {
         let point = gaps::last_point(&archive, chain).await.map_err(failure)?;
         let found = point.iter().flat_map(Point::gaps);
@@ -75,6 +79,8 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
         if let Some(point) = point {
             missing = point.header().lacking().copied().collect();
             logs = point.logs().len();
+            let infos = point.logs().map(|log| &log.info);
+            partial_topics = patterns::all_divided(&archive.manifest().patterns, infos);
             bytes = point.logs().map(|log| log.info.stored_bytes).sum();
         }
     }
@@ -93,6 +99,7 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
         logs,
         bytes,
         missing_groups: missing.iter().map(|missing| missing.group).collect(),
+        partial_topics,
         chains: chains.iter().map(ChainView::from).collect(),
         gaps,
         damage: chains.iter().filter_map(damage).collect(),
@@ -144,6 +151,11 @@ fn attention(
             "Records were trimmed before they were archived. To accept the loss, run {}",
             command("accept-gap")
         ));
+    }
+    if let Some(Failure { what, advice, .. }) =
+        args.location.store.partial_failure(archive, &document.partial_topics)
+    {
+        found.push(format!("Topics are incomplete: {what}; {}.", advice.unwrap_or_default()));
     }
     found
 }

@@ -1,10 +1,11 @@
 //! The options that say how to reach a store, and the store's errors as messages for people.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use clap::{Args, builder::BoolishValueParser};
 use quorate_archive::{Archive, Error, Store, StoreOptions};
 use quorate_kit::{exit::Failure, output::records::escaped, shell};
+use quorate_proto::patterns;
 
 /// How to reach an S3 bucket. A folder needs none of this.
 #[derive(Clone, Debug, Default, Args)]
@@ -85,8 +86,26 @@ impl StoreArgs {
 
     /// The `quorate archive run` that continues an archive in this store, as a part of a sentence.
     pub(crate) fn run_command(&self, archive: &Archive) -> String {
+        self.run_with(archive, &archive.manifest().patterns)
+    }
+
+    /// Names the `topics` that an archive covers in part, and the command that extends it.
+    pub(crate) fn partial_failure(
+        &self,
+        archive: &Archive,
+        topics: &BTreeSet<String>,
+    ) -> Option<Failure> {
+        let names = topics.iter().cloned().reduce(|all, next| format!("{all}, {next}"))?;
+        let what = printable(&format!("the archive covers only some partitions of {names}"));
+        let run = self.run_with(archive, &patterns::extended(&archive.manifest().patterns, topics));
+        Some(Failure::refused(what).advise(format!(
+            "to extend it permanently, run the archiver once with these patterns: {run}"
+        )))
+    }
+
+    fn run_with(&self, archive: &Archive, patterns: &[String]) -> String {
         let words = ["archive", "run", "--to", archive.location()].map(str::to_owned);
-        let logs = archive.manifest().patterns.iter().map(|pattern| format!("--logs={pattern}"));
+        let logs = patterns.iter().map(|pattern| format!("--logs={pattern}"));
         at_its_cluster(archive, &shell::command(words.into_iter().chain(logs).chain(self.words())))
     }
 }

@@ -1,5 +1,7 @@
 //! Why an operation failed.
 
+use std::collections::BTreeSet;
+
 use quorate_client::ErrorKind;
 
 /// A result with an [`Error`].
@@ -32,6 +34,14 @@ pub enum Error {
     /// A run has left out a group that it could write to again.
     #[error("a group of the copy is available again")]
     GroupReturned,
+    /// A run has met topics with new partitions that the link doesn't cover.
+    #[error("the link has to be extended to {}", crate::topics::name_topics(.0))]
+    TopicsGrew(BTreeSet<String>),
+    /// The groups have different patterns.
+    #[error(
+        "an extension of the link is unfinished; finish it with `quorate mirror extend LINK --from PROFILE`"
+    )]
+    HalfExtended,
     /// A switch can't copy a group of the source.
     #[error("the source can't be copied: {0}")]
     Stuck(String),

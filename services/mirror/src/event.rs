@@ -1,8 +1,8 @@
 //! What long operations report while they work.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
-use crate::Loss;
+use crate::{Loss, topics::name_topics};
 
 /// A change that an operator may want to know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,10 @@ pub enum Event {
     Sealed { term: u64 },
     /// What a forced promotion has lost. A runner reports it once.
     Lost(Loss),
+    /// The link was extended to all partitions of these topics.
+    Extended { topics: BTreeSet<String> },
+    /// The link covers only some partitions of these topics. `why` it was not extended.
+    Partial { topics: BTreeSet<String>, why: String },
 }
 
 impl fmt::Display for Event {
@@ -35,6 +39,17 @@ impl fmt::Display for Event {
             Self::CaughtUp => write!(f, "caught up"),
             Self::Problem(problem) => write!(f, "{problem}; trying again"),
             Self::Sealed { term } => write!(f, "the old source is sealed with term {term}"),
+            Self::Extended { topics } => write!(
+                f,
+                "extended the link to all partitions of {}; its runners need `replicate` on them",
+                name_topics(topics)
+            ),
+            Self::Partial { topics, why } => write!(
+                f,
+                "the link copies only a part of {}: {why}. To add the rest, run \
+                 `quorate mirror extend LINK --from PROFILE`",
+                name_topics(topics)
+            ),
             Self::Lost(loss) => write!(
                 f,
                 "the promotion in term {} lost records: {}, in logs: {}; lost deletions: {}. \

@@ -12,6 +12,7 @@
 //! | `run` | one runner's turn at a link: a lane for each source group, a prover for each target node |
 //! | `service` | the runner: standby, direction, outages |
 //! | `failover`, `loss` | switch and forced promotion; what a promotion lost, and the rejoin |
+//! | `topics`, `lost_topics` | extending a link to whole topics; the topics in a loss |
 //! | `error`, `event` | what callers are told |
 //! | `commands` | `quorate mirror` |
 
@@ -23,12 +24,14 @@ mod event;
 mod failover;
 mod links;
 mod loss;
+mod lost_topics;
 mod packer;
 pub mod planted;
 mod run;
 mod service;
 mod site;
 mod status;
+mod topics;
 
 use std::{sync::Arc, time::Duration};
 
@@ -42,6 +45,7 @@ pub use self::{
     failover::{Preview, Switched, preview, promote, source_answers},
     links::set_limits,
     loss::{Loss, LostLog, Sink},
+    lost_topics::LostTopic,
     status::{Link, Role, Status, status},
 };
 

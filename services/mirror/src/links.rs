@@ -5,10 +5,12 @@ use quorate_client::{
     Client,
     copy::{Change, CreateLink, LinkRole, LinkStatus},
 };
+use quorate_proto::patterns;
 
 use crate::{
     Error, Limits, Mirror, Result,
     site::{Site, is_copy},
+    topics::check_whole,
 };
 
 pub(crate) fn limits_of(row: &LinkStatus) -> Limits {
@@ -16,13 +18,15 @@ pub(crate) fn limits_of(row: &LinkStatus) -> Limits {
 }
 
 impl Mirror {
-    /// Makes `here` a copy of the logs of `other` that match. Returns `false` if the link existed already.
+    /// Makes `here` a copy of the logs of `other` that match, and of the rest of their topics.
+    /// Returns `false` if the link existed already.
     pub async fn create(&self, patterns: &[String], limits: Limits) -> Result<bool> {
         let (copy, source) = self.peers(true).await?;
         let id = match copy.rows.first().or(source.rows.first()) {
             Some(row) => row.id,
             None => rand::random_range(1..1_u64 << 53),
         };
+        let patterns = &with_whole_topics(&source, &copy, patterns).await?[..];
         let fits = |site: &Site, role: LinkRole| {
             site.rows.iter().all(|row| {
                 (row.id, &row.patterns[..], row.role(), row.term, limits_of(row))
@@ -78,6 +82,23 @@ impl Mirror {
         source.change(Change::SetLimits(limits), |_| true).await?;
         Ok(limits)
     }
+}
+
+/// The patterns for a link of the `given` logs. A link that exists keeps the topics that it has.
+async fn with_whole_topics(source: &Site, copy: &Site, given: &[String]) -> Result<Vec<String>> {
+    if let Some(row) = copy.rows.first().or(source.rows.first()) {
+        let stored = patterns::extended(&row.patterns, &Default::default());
+        let is_same = patterns::joined(&row.patterns, given) == Some(stored);
+        return Ok(if is_same { row.patterns.clone() } else { given.to_vec() });
+    }
+    let divided = source.divided_by(given, copy).await?;
+    if divided.is_empty() && patterns::topics_in(given).is_empty() {
+        return Ok(given.to_vec());
+    }
+    refuse_existing_logs(copy, given).await?;
+    let whole = patterns::extended(given, &divided);
+    check_whole(source, copy, &whole).await?;
+    Ok(whole)
 }
 
 /// Only the groups that have such logs would refuse, and the link would be left in the others.

@@ -1,6 +1,10 @@
 //! What a forced promotion has lost, and the rejoin of the old site.
 
-use std::{collections::BTreeMap, io, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::Range,
+};
 
 use futures::future::try_join_all;
 use prost::Message;
@@ -8,16 +12,19 @@ use quorate_client::{
     LogInfo, ReadBatch,
     copy::{Change, Cut, Fork, KnownLog, LinkRole, Open, read_batch},
 };
-use quorate_proto::v1::{RecordBatch, Row, StoredBatch};
+use quorate_proto::{
+    patterns,
+    v1::{RecordBatch, Row, StoredBatch},
+};
 
 use crate::{
-    Error, Mirror, Result,
+    Error, LostTopic, Mirror, Result,
     packer::known_log,
     site::{Site, is_copy},
 };
 
 /// What the old site has, and the promoted one doesn't.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
     /// The term of the promotion.
     pub term: u64,
@@ -27,6 +34,10 @@ pub struct Loss {
     pub logs: Vec<LostLog>,
     /// Logs that the old site has deleted, and the promoted one had. Sorted.
     pub deletions: Vec<String>,
+    /// The topics that `logs` belong to.
+    pub topics: Vec<LostTopic>,
+    /// The topics with partitions outside the link. Those stay at the old site, and stay writable.
+    pub partial_topics: BTreeSet<String>,
 }
 
 /// The lost records of one log.
@@ -182,9 +193,11 @@ impl Mirror {
         }
         let all = old.list().await?.logs;
         let (logs, deletions) = compare(&all, forks(new).await?, forks(old).await?);
+        let topics = LostTopic::all(&logs, &all, &new.list().await?.logs);
+        let partial_topics = patterns::all_divided(&old.rows[0].patterns, all.values());
         // After another caller's rejoin, the logs may have been overwritten before they were listed.
         let still = waits(&Site::read(&new.client, &self.name, true).await?);
-        Ok(still.then_some((Loss { term, sealed, logs, deletions }, all)))
+        Ok(still.then_some((Loss { term, sealed, logs, deletions, topics, partial_topics }, all)))
     }
 }
 

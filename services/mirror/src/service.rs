@@ -1,6 +1,6 @@
 //! The runner: finds out which way the link runs, waits for its turn, and outlasts outages.
 
-use std::{pin::pin, time::Duration};
+use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use futures::{
     FutureExt,
@@ -31,6 +31,8 @@ struct Service<'a> {
     /// The term of the last promotion whose loss was reported.
     lost_in: u64,
     backoff: Backoff,
+    /// The topics that have outgrown the link. Each run is preceded by an attempt to extend it.
+    grown: BTreeSet<String>,
 }
 
 impl Mirror {
@@ -40,8 +42,14 @@ impl Mirror {
     /// Only if waiting can't help: the link doesn't exist or doesn't join these sites, or a site refuses the
     /// credentials from the start.
     pub async fn run(&self, runner: &str, stop: impl Future<Output = ()>) -> Result<()> {
-        let mut service =
-            Service { mirror: self, admitted: false, reported: None, lost_in: 0, backoff: BACKOFF };
+        let mut service = Service {
+            mirror: self,
+            admitted: false,
+            reported: None,
+            lost_in: 0,
+            backoff: BACKOFF,
+            grown: BTreeSet::new(),
+        };
         let mut stop = pin!(stop);
         loop {
             let (here, other, reversed) = tokio::select! {
@@ -56,7 +64,8 @@ impl Mirror {
                 started = Run::start(self, source, target, runner) => started,
             };
             let error = match started {
-                Ok(run) => {
+                Ok(mut run) => {
+                    run.partial_topics = Some(service.grown.clone());
                     service.report(Event::Copying { term: target.term(), reversed });
                     let error = match select(stop.as_mut(), run.work().boxed()).await {
                         Either::Left(_) => None,
@@ -68,8 +77,13 @@ impl Mirror {
                 }
                 Err(error) => error,
             };
-            if !matches!(error, Error::Superseded | Error::GroupReturned) {
-                service.report_problem(&error);
+            match error {
+                Error::Superseded | Error::GroupReturned => {}
+                Error::TopicsGrew(topics) => {
+                    service.grown.extend(topics);
+                    continue;
+                }
+                error => service.report_problem(&error),
             }
             tokio::select! {
                 biased;
@@ -99,8 +113,22 @@ impl Service<'_> {
         self.report(Event::Problem(problem));
     }
 
+    /// If the link can't be extended, its other logs are still copied.
+    async fn follow_growth(&mut self) {
+        if self.grown.is_empty() {
+            return;
+        }
+        match self.mirror.extend_to(Some(&self.grown)).await {
+            Ok(_) => self.grown.clear(),
+            Err(error) => {
+                self.report(Event::Partial { topics: self.grown.clone(), why: error.to_string() });
+            }
+        }
+    }
+
     /// Waits until this runner should copy. Returns `here`, `other`, and whether `here` is the source.
     async fn turn(&mut self) -> Result<(Site, Site, bool)> {
+        self.follow_growth().await;
         let mut failing = None;
         loop {
             let error = match self.check().await {
@@ -132,6 +160,10 @@ impl Service<'_> {
         // Outdated rows are safe, because the nodes check terms and runs. A missing row may be outdated, too.
         let (mut here, mut other) = match mirror.sites(false).await {
             Err(Error::NoLink(_) | Error::Mismatch(_)) => mirror.sites(true).await?,
+            Err(Error::HalfExtended) => {
+                mirror.extend_to(Some(&BTreeSet::new())).await?;
+                mirror.sites(true).await?
+            }
             sites => sites?,
         };
         self.admitted = true;

@@ -11,7 +11,10 @@ use quorate_client::{
         Open,
     },
 };
-use quorate_proto::route::{AUDIT_LOG, Layout};
+use quorate_proto::{
+    patterns,
+    route::{AUDIT_LOG, Layout},
+};
 
 use crate::{Error, Mirror, Result};
 
@@ -57,9 +60,9 @@ pub(crate) fn is_sealed(row: &LinkStatus, term: u64) -> bool {
     is_copy(row) && row.term == term + 1
 }
 
-/// Whether `wider` matches every name that `pattern` does.
+/// Whether `wider` matches every name that `pattern` does, apart from a topic's first log.
 fn covers(wider: &str, pattern: &str) -> bool {
-    wider.strip_suffix('*').map_or(wider == pattern, |prefix| pattern.starts_with(prefix))
+    wider == pattern || patterns::matches(wider, pattern)
 }
 
 impl Site {
@@ -285,9 +288,15 @@ impl Mirror {
         Err(Error::Mismatch(why))
     }
 
-    /// The same, if every group of both has the link.
+    /// The same, if every group of both has the link with the same patterns.
     pub(crate) async fn sites(&self, linearizable: bool) -> Result<(Site, Site)> {
         let (here, other) = self.peers(linearizable).await?;
-        Ok((here.complete()?, other.complete()?))
+        let here = here.complete()?;
+        let other = other.complete()?;
+        if crate::topics::agree(&here, &other) {
+            Ok((here, other))
+        } else {
+            Err(Error::HalfExtended)
+        }
     }
 }

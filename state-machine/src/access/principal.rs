@@ -6,6 +6,7 @@ use super::rules::{Action, Actions, Logs, Rule, SEPARATORS};
 use crate::{
     codec::{Input, Malformed, put_text},
     limits::{MAX_RULES, MAX_TOKENS, check_log_name, check_principal_name},
+    topic,
     types::{AccessRevision, TimestampMs, checked_name},
 };
 
@@ -75,6 +76,9 @@ const FORM_REPLICATE: u8 = 3;
 /// Like [`FORM_REPLICATE`], with the action `delegate`.
 const FORM_DELEGATE: u8 = 4;
 
+/// Like [`FORM_DELEGATE`], with a rule about a topic.
+const FORM_TOPIC: u8 = 5;
+
 /// The row about the table as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AccessMeta {
@@ -125,20 +129,29 @@ impl Principal {
     /// Whether a rule allows it. `log`: `None` for what concerns no single log.
     #[must_use]
     pub fn may(&self, action: Action, log: Option<&str>) -> bool {
-        self.rules.iter().any(|rule| rule.allows(action, log))
+        let allows = |log| self.rules.iter().any(|rule| rule.allows(action, log));
+        // A rule about `T/*` contains the text `T/#`, but not the topic's first log.
+        let first = log.and_then(|log| log.strip_suffix(topic::SUFFIX));
+        allows(log) && (first.is_none() || allows(first))
     }
 
     /// Whether it holds every permission of `other`, and so may grant them.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         self.is_administrator()
-            || other.rules.iter().all(|theirs| {
-                theirs.actions.iter().all(|action| {
-                    self.rules
-                        .iter()
-                        .any(|ours| ours.actions.allow(action) && ours.logs.cover(&theirs.logs))
-                })
-            })
+            || other
+                .rules
+                .iter()
+                .all(|theirs| theirs.actions.iter().all(|action| self.holds(action, &theirs.logs)))
+    }
+
+    fn holds(&self, action: Action, logs: &Logs) -> bool {
+        let by_one_rule = |logs: &Logs| {
+            self.rules.iter().any(|ours| ours.actions.allow(action) && ours.logs.cover(logs))
+        };
+        let Logs::Topic(name) = logs else { return by_one_rule(logs) };
+        let parts = [Logs::Named(name.clone()), Logs::Below(format!("{name}/").into())];
+        by_one_rule(logs) || parts.iter().all(by_one_rule)
     }
 
     /// The limit of this principal that it would get around by changing `old` into `new`, by the name of its field.
@@ -190,8 +203,17 @@ impl Principal {
         self.rules.iter().any(|rule| rule.actions.iter().any(|named| named == action))
     }
 
-    /// The form that its actions require, if the first two don't suffice.
-    fn form_of_actions(&self) -> Option<u8> {
+    /// Whether a rule is about a topic. Earlier format levels have no such rules.
+    #[must_use]
+    pub fn names_a_topic(&self) -> bool {
+        self.rules.iter().any(|rule| matches!(rule.logs, Logs::Topic(_)))
+    }
+
+    /// The form that its rules require, if the first two don't suffice.
+    fn form_of_rules(&self) -> Option<u8> {
+        if self.names_a_topic() {
+            return Some(FORM_TOPIC);
+        }
         let forms = [(Action::Delegate, FORM_DELEGATE), (Action::Replicate, FORM_REPLICATE)];
         forms.into_iter().find(|(action, _)| self.names(*action)).map(|(_, form)| form)
     }
@@ -199,20 +221,20 @@ impl Principal {
     pub(crate) fn encoded_len(&self) -> usize {
         let rule = |rule: &Rule| match &rule.logs {
             Logs::All => 4,
-            Logs::Named(name) | Logs::Below(name) => 4 + name.len(),
+            Logs::Named(name) | Logs::Below(name) | Logs::Topic(name) => 4 + name.len(),
         };
         let quotas = [self.quotas.appends_per_s, self.quotas.bytes_per_s];
         3 + self.rules.iter().map(rule).sum::<usize>()
             + 40 * self.tokens.len()
             + quotas.into_iter().map(crate::codec::option_len).sum::<usize>()
             + if self.quotas.stored_bytes.is_some() { 8 } else { 0 }
-            + usize::from(self.form_of_actions().is_some())
+            + usize::from(self.form_of_rules().is_some())
     }
 
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         let count = |n: usize| u8::try_from(n).expect("limits keep such lists below 256");
         let plain = if self.quotas.stored_bytes.is_some() { FORM_STORED } else { FORM };
-        let form = self.form_of_actions().unwrap_or(plain);
+        let form = self.form_of_rules().unwrap_or(plain);
         out.extend_from_slice(&[form, count(self.rules.len())]);
         for rule in &self.rules {
             out.extend_from_slice(&rule.actions.0.to_le_bytes());
@@ -220,6 +242,7 @@ impl Principal {
                 Logs::All => (0, ""),
                 Logs::Named(name) => (1, name),
                 Logs::Below(prefix) => (2, prefix),
+                Logs::Topic(name) => (3, name),
             };
             out.push(kind);
             put_text(out, name);
@@ -242,7 +265,7 @@ impl Principal {
     /// Reads a principal and leaves `input` after it.
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let form = match input.u8()? {
-            known @ (FORM | FORM_STORED | FORM_REPLICATE | FORM_DELEGATE) => known,
+            known @ (FORM | FORM_STORED | FORM_REPLICATE | FORM_DELEGATE | FORM_TOPIC) => known,
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let mut this = Self::default();
@@ -257,6 +280,7 @@ impl Principal {
                 0 if name.is_empty() => Logs::All,
                 1 => Logs::Named(name.into()),
                 2 if name.ends_with(SEPARATORS) => Logs::Below(name.into()),
+                3 if form == FORM_TOPIC => Logs::Topic(name.into()),
                 _ => return Err(Malformed("a rule about no logs")),
             };
             if logs != Logs::All && check_log_name(name).is_err() {
@@ -270,7 +294,7 @@ impl Principal {
         }
         this.quotas.appends_per_s = input.option()?;
         this.quotas.bytes_per_s = input.option()?;
-        if this.form_of_actions() != (form >= FORM_REPLICATE).then_some(form) {
+        if this.form_of_rules() != (form >= FORM_REPLICATE).then_some(form) {
             return Err(Malformed("an action this build does not know"));
         }
         if form == FORM_STORED || form >= FORM_REPLICATE && input.flag()? {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::limits::check_log_name;
+use crate::{limits::check_log_name, topic};
 
 macro_rules! actions {
     ($($(#[$doc:meta])* $name:ident = $bit:literal, $text:literal, $of_logs:literal;)+) => {
@@ -101,6 +101,9 @@ pub enum Logs {
     /// `PREFIX*`: the prefix ends with a separator, so that rules for `orders/*` say nothing about
     /// `orders-archive`.
     Below(Box<str>),
+    /// `TOPIC/#`: the log of this name, and the names of its further partitions. A rule goes by names
+    /// alone, because it also allows creating those logs.
+    Topic(Box<str>),
 }
 
 /// Characters that a prefix may end with.
@@ -110,7 +113,7 @@ pub(super) const SEPARATORS: [char; 3] = ['/', ':', '.'];
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} names no logs: write an exact name, a prefix that ends with '/', ':' or '.' and a '*' \
-     (orders/*), or '*' alone"
+     (orders/*), a topic with its partitions (orders/#), or '*' alone"
 )]
 pub struct NoLogs(pub String);
 
@@ -118,6 +121,11 @@ impl Logs {
     /// Reads what [`fmt::Display`] writes.
     pub fn parse(text: &str) -> Result<Self, NoLogs> {
         let wrong = || NoLogs(text.to_owned());
+        if let Some(name) = text.strip_suffix(topic::SUFFIX) {
+            // A link stores the whole text, with the length of a name.
+            let is_valid = !name.is_empty() && check_log_name(&format!("{name}/1")).is_ok();
+            return is_valid.then(|| Self::Topic(name.into())).ok_or_else(wrong);
+        }
         match text.strip_suffix('*') {
             Some("") => Ok(Self::All),
             Some(prefix) if prefix.ends_with(SEPARATORS) && check_log_name(prefix).is_ok() => {
@@ -135,6 +143,7 @@ impl Logs {
             Self::All => true,
             Self::Named(name) => **name == *log,
             Self::Below(prefix) => log.starts_with(&**prefix),
+            Self::Topic(name) => topic::includes(name, log),
         }
     }
 
@@ -143,11 +152,14 @@ impl Logs {
     pub fn cover(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::All, _) => true,
-            (Self::Below(prefix), Self::Below(inner) | Self::Named(inner)) => {
+            (Self::Below(prefix), Self::Below(inner) | Self::Named(inner) | Self::Topic(inner)) => {
                 inner.starts_with(&**prefix)
             }
-            (Self::Named(name), Self::Named(inner)) => name == inner,
-            (Self::Named(_), _) | (Self::Below(_), Self::All) => false,
+            (Self::Named(name), Self::Named(inner)) | (Self::Topic(name), Self::Topic(inner)) => {
+                name == inner
+            }
+            (Self::Topic(_), Self::Named(inner)) => self.contain(inner),
+            (Self::Named(_) | Self::Topic(_), _) | (Self::Below(_), Self::All) => false,
         }
     }
 }
@@ -158,6 +170,7 @@ impl fmt::Display for Logs {
             Self::All => f.write_str("*"),
             Self::Named(name) => f.write_str(name),
             Self::Below(prefix) => write!(f, "{prefix}*"),
+            Self::Topic(name) => write!(f, "{name}{}", topic::SUFFIX),
         }
     }
 }

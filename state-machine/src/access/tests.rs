@@ -42,10 +42,12 @@ fn rules_allow_what_they_name_and_nothing_else() {
 
 #[test]
 fn a_prefix_ends_with_a_separator() {
-    for good in ["*", "a", "a/*", "a:b.*", "a/b"] {
+    for good in ["*", "a", "a/*", "a:b.*", "a/b", "a/#"] {
         assert_eq!(Logs::parse(good).unwrap().to_string(), good);
     }
-    for bad in ["", "a*", "*a", "a/*/b", "**", "a/**", "a b", "/*x", "é"] {
+    for bad in [
+        "", "a*", "*a", "a/*/b", "**", "a/**", "a b", "/*x", "#", "/#", "a#", "a/#/#", "a/*/#", "é",
+    ] {
         assert_eq!(Logs::parse(bad), Err(NoLogs(bad.to_owned())));
     }
 }
@@ -67,14 +69,46 @@ fn nobody_gives_away_more_than_it_has() {
     }
 }
 
+#[test]
+fn a_rule_about_a_topic_covers_the_names_of_its_partitions_and_no_others() {
+    let reader = principal(&[(&[Action::Read], "t/#")]);
+    for log in ["t", "t/1", "t/9999", "t/#"] {
+        assert!(reader.may(Action::Read, Some(log)), "{log}");
+    }
+    for log in ["t/0", "t/01", "t/10000", "t/eu", "t/1/1", "t/", "tt/1", "t/*", "t/1/#"] {
+        assert!(!reader.may(Action::Read, Some(log)), "{log}");
+    }
+}
+
+#[test]
+fn only_a_principal_with_all_partitions_may_select_or_grant_a_topic() {
+    let reader = |patterns: &str| {
+        let rules = patterns.split(' ').map(|logs| (&[Action::Read][..], logs));
+        principal(&rules.collect::<Vec<_>>())
+    };
+    for (held, suffices) in [
+        ("t", false),
+        ("t/*", false),
+        ("t t/1", false),
+        ("t t/*", true),
+        ("t/#", true),
+        ("*", true),
+    ] {
+        assert_eq!(reader(held).may(Action::Read, Some("t/#")), suffices, "{held}");
+        assert_eq!(reader(held).covers(&reader("t/#")), suffices, "{held}");
+    }
+    assert!(reader("t/#").covers(&reader("t t/3")));
+    assert!(!reader("t/#").covers(&reader("t/*")) && !reader("t/#").covers(&reader("t/3/#")));
+}
+
 fn logs() -> impl Strategy<Value = Logs> {
-    prop_oneof![Just("*".to_owned()), "[ab/]{1,4}", "[ab/]{0,3}/\\*",]
+    prop_oneof![Just("*".to_owned()), "[a1/]{1,4}", "[a1/]{0,3}/\\*", "[a1/]{1,3}/#"]
         .prop_map(|text| Logs::parse(&text).expect("such texts name logs"))
 }
 
 proptest! {
     #[test]
-    fn what_covers_a_rule_contains_its_logs(outer in logs(), inner in logs(), log in "[ab/]{1,5}") {
+    fn what_covers_a_rule_contains_its_logs(outer in logs(), inner in logs(), log in "[a1/]{1,5}") {
         prop_assert!(!(outer.cover(&inner) && inner.contain(&log)) || outer.contain(&log));
     }
 

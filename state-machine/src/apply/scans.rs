@@ -9,8 +9,10 @@ use bytes::Bytes;
 
 use super::session::Session;
 use crate::{
+    attributes,
     keys::{self, Key},
     mirror::LinkKey,
+    topic,
     types::LogName,
     values::LogMeta,
     view::{View, ViewError},
@@ -37,7 +39,7 @@ impl<V: View> Session<'_, V> {
     pub(crate) fn logs_of(&mut self, link: &LinkKey) -> Result<Vec<(LogName, LogMeta)>, ViewError> {
         let mut names: BTreeSet<LogName> = self.loaded_logs().cloned().collect();
         for pattern in &link.patterns {
-            let prefix = pattern.trim_end_matches('*');
+            let prefix = pattern.trim_end_matches('*').trim_end_matches(topic::SUFFIX);
             for key in self.scan(&keys::log(prefix), &keys::after_logs(prefix))?.keys() {
                 let name = keys::parse_log(key).ok().and_then(|name| LogName::new(name).ok());
                 names
@@ -47,7 +49,11 @@ impl<V: View> Session<'_, V> {
         let mut logs = Vec::new();
         names.retain(|name| link.covers(name.as_str()) && self.group.owns(name.as_str()));
         for name in names {
-            logs.extend(self.log(name.as_str())?.cloned().map(|log| (name, log)));
+            let Some(log) = self.log(name.as_str())?.cloned() else { continue };
+            let is_copy = log.mirroring.copy.as_ref().is_some_and(|copy| copy.link == link.name);
+            if is_copy || link.reserves(name.as_str()) || attributes::is_partition(self, &log)? {
+                logs.push((name, log));
+            }
         }
         Ok(logs)
     }

@@ -1,6 +1,6 @@
 //! The commands about archives.
 
-use super::{Report, row};
+use super::{FORM, FORM_TOPICS, Report, row};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -19,6 +19,8 @@ use crate::{
 
 const REPORT: u8 = 28;
 const SET_READS: u8 = 29;
+/// [`REPORT`], with partial topics.
+const REPORT_TOPICS: u8 = 63;
 
 /// Records an archiver's report. Only group 0 gets these.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,18 +33,20 @@ pub struct ReportArchive {
 answer!(ReportArchive => ArchiveReported(known: bool));
 
 impl Replicated for ReportArchive {
-    const KINDS: Kinds = &[(REPORT, FormatLevel::COPIES)];
+    const KINDS: Kinds = &[(REPORT, FormatLevel::COPIES), (REPORT_TOPICS, FormatLevel::SAFEGUARDS)];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(REPORT);
+        let has_topics = self.report.as_ref().is_some_and(|report| report.form() == FORM_TOPICS);
+        out.push(if has_topics { REPORT_TOPICS } else { REPORT });
         put_text(out, self.name.as_str());
         out.push(u8::from(self.report.is_some()));
         self.report.iter().for_each(|report| report.encode(out));
     }
 
-    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let name = super::name(input)?;
-        Ok(Self { name, report: input.flag()?.then(|| Report::read(input)).transpose()? })
+        let form = if kind == REPORT_TOPICS { FORM_TOPICS } else { FORM };
+        Ok(Self { name, report: input.flag()?.then(|| Report::read(input, form)).transpose()? })
     }
 
     fn permission(&self) -> Permission<'_> {

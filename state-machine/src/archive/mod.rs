@@ -11,6 +11,8 @@ use crate::{
 pub const CURSOR_PREFIX: &str = "_archive.";
 
 const FORM: u8 = 1;
+/// A report with partial topics, and a row that has such a report.
+const FORM_TOPICS: u8 = 2;
 
 /// An archiver's last report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,37 +26,47 @@ pub struct Report {
     /// Gaps that nobody has accepted.
     pub gaps: u64,
     pub damaged: bool,
+    /// Topics of which the archive covers only some partitions.
+    pub partial_topics: u64,
 }
 
 impl Report {
+    fn form(&self) -> u8 {
+        if self.partial_topics > 0 { FORM_TOPICS } else { FORM }
+    }
+
     fn encode(&self, out: &mut impl Output) {
-        out.push(FORM);
+        out.push(self.form());
         put_text(out, &self.location);
         for number in [self.complete_until.0, self.max_exposure_ms, self.gaps] {
             put_varint(out, number);
         }
         out.push(u8::from(self.damaged));
+        if self.form() == FORM_TOPICS {
+            put_varint(out, self.partial_topics);
+        }
     }
 
-    fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
-        input.version(FORM)?;
+    fn read(input: &mut Input<'_>, highest_form: u8) -> Result<Self, Malformed> {
+        let form = input.version_up_to(highest_form)?;
         Ok(Self {
             location: input.text()?.into(),
             complete_until: TimestampMs(input.varint()?),
             max_exposure_ms: input.varint()?,
             gaps: input.varint()?,
             damaged: input.flag()?,
+            partial_topics: if form == FORM_TOPICS { input.varint()? } else { 0 },
         })
     }
 }
 
 /// The row with all reports, sorted by name.
 pub(crate) mod row {
-    use super::{FORM, Input, Malformed, Report, put_text};
+    use super::{FORM, FORM_TOPICS, Input, Malformed, Report, put_text};
     use crate::cursor::CursorName;
 
     pub(crate) fn encode(reports: &[(CursorName, Report)]) -> Vec<u8> {
-        let mut out = vec![FORM];
+        let mut out = vec![reports.iter().map(|(_, report)| report.form()).fold(FORM, u8::max)];
         for (name, report) in reports {
             put_text(&mut out, name.as_str());
             report.encode(&mut out);
@@ -64,9 +76,9 @@ pub(crate) mod row {
 
     pub(crate) fn decode(row: Option<&[u8]>) -> Result<Vec<(CursorName, Report)>, Malformed> {
         let (mut input, mut reports) = (Input(row.unwrap_or(&[FORM])), Vec::new());
-        input.version(FORM)?;
+        let form = input.version_up_to(FORM_TOPICS)?;
         while !input.0.is_empty() {
-            reports.push((super::name(&mut input)?, Report::read(&mut input)?));
+            reports.push((super::name(&mut input)?, Report::read(&mut input, form)?));
         }
         Ok(reports)
     }

@@ -117,6 +117,14 @@ fn load<V: View>(session: &Session<'_, V>, log: &LogMeta) -> Result<Option<Versi
     Ok(Some(Versioned { version, attributes }))
 }
 
+/// Whether the log was created as a partition of a topic.
+pub(crate) fn is_partition<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+) -> Result<bool, ViewError> {
+    Ok(crate::topic::is_marked(load(session, log)?.as_ref().map(|found| &found.attributes)))
+}
+
 /// Gives a log these attributes unless it has them, and adds a change to the digest. The caller stores the log.
 pub(crate) fn store<V: View>(
     session: &mut Session<'_, V>,

@@ -123,7 +123,11 @@ fn check<'a, V: View, T>(
     if owner.is_some_and(|owner| log.owner.as_ref() != Some(owner)) {
         return refuse(invalid("another principal has begun it"));
     }
-    if let Some(refused) = mirror::reserved(session, copy.name.as_str())? {
+    let attributes = match &copy.begin {
+        Some(begin) if is_new => begin.attributes.as_ref().map(|given| given.attributes.clone()),
+        _ => crate::attributes::describe(session, &copy.name, &log)?.attributes,
+    };
+    if let Some(refused) = mirror::reserved(session, copy.name.as_str(), attributes.as_ref())? {
         return refuse(refused);
     }
     let (batches, next) = match new_batches(&copy.name, &log, &copy.batches) {

@@ -138,7 +138,7 @@ impl Replicated for CreateLog {
                 Done::refused(Some(&log), Refused::LogExists(Box::new(description)))
             });
         }
-        if let Some(refused) = mirror::reserved(session, name)? {
+        if let Some(refused) = mirror::reserved(session, name, self.attributes.as_ref())? {
             return Ok(Done::refused(None, refused));
         }
         if session.group.logs >= MAX_LOGS_PER_GROUP {

@@ -24,6 +24,8 @@ use crate::{
 };
 
 const CHANGE_LINK: u8 = 30;
+/// [`CHANGE_LINK`], with topics' patterns and [`LinkChange::Extend`].
+const CHANGE_LINK_TOPICS: u8 = 64;
 const MIRROR: u8 = 31;
 /// [`MIRROR`], with what concerns its table after each log.
 const MIRROR_TABLES: u8 = 36;
@@ -70,6 +72,16 @@ pub enum LinkChange {
         at: Moment,
     },
     Delete,
+    /// Gives the link the patterns of the command's key, which complete its topics.
+    Extend,
+}
+
+impl ChangeLink {
+    /// Whether it needs [`FormatLevel::SAFEGUARDS`].
+    #[must_use]
+    pub fn concerns_topics(&self) -> bool {
+        self.change == LinkChange::Extend || self.key.topics().next().is_some()
+    }
 }
 
 answer!(ChangeLink => LinkChanged(link: Option<Box<Link>>, renamed: Vec<Incarnation>));
@@ -80,10 +92,11 @@ fn copied_number(number: u64) -> Result<u64, Malformed> {
 }
 
 impl Replicated for ChangeLink {
-    const KINDS: Kinds = &[(CHANGE_LINK, FormatLevel::MIRRORS)];
+    const KINDS: Kinds =
+        &[(CHANGE_LINK, FormatLevel::MIRRORS), (CHANGE_LINK_TOPICS, FormatLevel::SAFEGUARDS)];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(CHANGE_LINK);
+        out.push(if self.concerns_topics() { CHANGE_LINK_TOPICS } else { CHANGE_LINK });
         self.key.encode(out);
         let (kind, numbers): (u8, &[u64]) = match self.change {
             LinkChange::Create { .. } => (0, &[]),
@@ -95,6 +108,7 @@ impl Replicated for ChangeLink {
             LinkChange::SetLimits(limits) => (6, &[limits.max_loss_ms, limits.max_age_ms]),
             LinkChange::Confirm { index, at } => (7, &[index.0, at.clock.0, at.led_ms]),
             LinkChange::Delete => (8, &[]),
+            LinkChange::Extend => (9, &[]),
         };
         out.push(kind);
         numbers.iter().for_each(|number| put_varint(out, *number));
@@ -105,8 +119,8 @@ impl Replicated for ChangeLink {
         }
     }
 
-    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let key = LinkKey::read(input)?;
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let key = LinkKey::read(input, kind == CHANGE_LINK_TOPICS)?;
         let number = |input: &mut Input<'_>| copied_number(input.varint()?);
         let change = match input.u8()? {
             0 => LinkChange::Create {
@@ -127,6 +141,7 @@ impl Replicated for ChangeLink {
                 at: Moment { clock: TimestampMs(input.varint()?), led_ms: input.varint()? },
             },
             8 => LinkChange::Delete,
+            9 if kind == CHANGE_LINK_TOPICS => LinkChange::Extend,
             _ => return Err(Malformed("a change of a link that this build does not know")),
         };
         Ok(Self { key, change })

@@ -7,6 +7,7 @@ use crate::{
     cursor::CursorName,
     digest,
     limits::MAX_LINK_PATTERNS,
+    topic,
     types::{Incarnation, Offset},
 };
 
@@ -14,8 +15,10 @@ use crate::{
 pub type LinkName = CursorName;
 
 const FORM: u8 = 1;
+/// The row about links, if one has a topic's pattern.
+const FORM_TOPICS: u8 = 2;
 
-/// What is the same at both sites, and never changes.
+/// What is the same at both sites, and changes only when the link is extended to whole topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkKey {
     pub name: LinkName,
@@ -53,7 +56,7 @@ pub struct Link {
     /// This site was promoted by force, and the peer has not rejoined.
     pub forced: bool,
     pub limits: LinkLimits,
-    /// The number of the command that gave the link its role and term. No other link of the group ever has it.
+    /// The number of the command that gave the link its role, term or patterns. No other link of the group ever has it.
     pub generation: u64,
     /// The number of the command with which the current runner started; 0 if none has in this generation.
     pub run: u64,
@@ -70,8 +73,11 @@ pub struct Fork {
     pub promoted: Incarnation,
 }
 
-/// `text` is a name, or another pattern, which then matches no more than `pattern`.
+/// `text` is a name, or another pattern, which then shares names with `pattern`.
 fn matches(pattern: &str, text: &str) -> bool {
+    if let Some(name) = pattern.strip_suffix(topic::SUFFIX) {
+        return topic::includes(name, text);
+    }
     pattern.strip_suffix('*').map_or(pattern == text, |prefix| text.starts_with(prefix))
 }
 
@@ -80,10 +86,37 @@ pub(super) fn name(input: &mut Input<'_>) -> Result<LinkName, Malformed> {
 }
 
 impl LinkKey {
-    /// Whether the log belongs to the link. Each cluster keeps its own audit log.
+    /// Whether a log of this name can belong to the link. Each cluster keeps its own audit log.
     #[must_use]
     pub fn covers(&self, log: &str) -> bool {
         log != AUDIT_LOG && self.patterns.iter().any(|pattern| matches(pattern, log))
+    }
+
+    /// Whether every log of this name belongs to the link. Under the other names that it covers, only
+    /// partitions do.
+    pub(crate) fn reserves(&self, log: &str) -> bool {
+        let is_certain = |pattern: &str| match pattern.strip_suffix(topic::SUFFIX) {
+            Some(first) => first == log,
+            None => matches(pattern, log),
+        };
+        log != AUDIT_LOG && self.patterns.iter().any(|pattern| is_certain(pattern))
+    }
+
+    /// The topics that have a pattern of their own. Earlier format levels have no such patterns.
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        self.patterns.iter().filter_map(|pattern| pattern.strip_suffix(topic::SUFFIX))
+    }
+
+    /// Whether this is the link `earlier`, with the rest of some topics that it covers in part.
+    pub(super) fn extends(&self, earlier: &Self) -> bool {
+        let keeps_all = earlier
+            .patterns
+            .iter()
+            .all(|old| self.patterns.contains(old) || self.topics().any(|topic| topic == &**old));
+        let only_completes = self.patterns.iter().all(|new| {
+            earlier.patterns.contains(new) || new.ends_with(topic::SUFFIX) && earlier.overlaps(new)
+        });
+        self.id == earlier.id && keeps_all && only_completes
     }
 
     /// Whether a name can match both the link and `pattern`.
@@ -99,14 +132,16 @@ impl LinkKey {
         self.patterns.iter().for_each(|pattern| put_text(out, pattern));
     }
 
-    pub(super) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+    pub(super) fn read(input: &mut Input<'_>, with_topics: bool) -> Result<Self, Malformed> {
         let (name, id, count) = (name(input)?, input.varint()?, input.varint()?);
         if !(1..=MAX_LINK_PATTERNS as u64).contains(&count) {
             return Err(Malformed("a link with no patterns, or too many"));
         }
         let patterns = (0..count).map(|_| {
             let text = input.text()?;
-            Logs::parse(text).map(|_| text.into()).map_err(|_| Malformed("no valid pattern"))
+            let is_valid =
+                Logs::parse(text).is_ok_and(|logs| with_topics || !matches!(logs, Logs::Topic(_)));
+            is_valid.then(|| text.into()).ok_or(Malformed("no valid pattern"))
         });
         Ok(Self { name, id, patterns: patterns.collect::<Result<_, _>>()? })
     }
@@ -134,7 +169,7 @@ impl LinkLimits {
 }
 
 impl Link {
-    /// Whether the name is read-only here because of this link.
+    /// Whether this link can copy a log of this name to this site.
     #[must_use]
     pub fn copies(&self, log: &str) -> bool {
         self.role == Role::Copy && self.key.covers(log)
@@ -150,7 +185,8 @@ impl Link {
 
     /// The row with all links of a group.
     pub(crate) fn encode_all(links: &[Self]) -> Vec<u8> {
-        let mut out = vec![FORM];
+        let has_topics = links.iter().any(|link| link.key.topics().next().is_some());
+        let mut out = vec![if has_topics { FORM_TOPICS } else { FORM }];
         for link in links {
             link.key.encode(&mut out);
             out.extend_from_slice(&link.peer);
@@ -166,10 +202,10 @@ impl Link {
 
     pub(crate) fn decode_all(row: &[u8]) -> Result<Vec<Self>, Malformed> {
         let (mut input, mut links) = (Input(row), Vec::new());
-        input.version(FORM)?;
+        let form = input.version_up_to(FORM_TOPICS)?;
         while !input.0.is_empty() {
             links.push(Self {
-                key: LinkKey::read(&mut input)?,
+                key: LinkKey::read(&mut input, form == FORM_TOPICS)?,
                 peer: input.array()?,
                 role: Role::read(&mut input)?,
                 forced: input.flag()?,

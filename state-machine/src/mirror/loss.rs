@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     apply::Session,
+    attributes,
     command::PartView,
     keys::{self, Key},
     outcome::Refused,
@@ -64,15 +65,39 @@ fn store<V: View>(session: &mut Session<'_, V>, link: u64, since: Moment, last: 
 /// The links that bound an append, each with the time from which appends are unconfirmed after it.
 pub(crate) struct Bounds(Vec<(u64, Moment)>);
 
+/// The logs that are merely named like partitions of a topic with a bound.
+fn unrelated<'a, V: View>(
+    session: &mut Session<'_, V>,
+    parts: &[PartView<'a>],
+) -> Result<Vec<&'a str>, ViewError> {
+    let mut found = Vec::new();
+    for part in parts {
+        let depends_on_mark = |link: &Link| {
+            link.limits.max_loss_ms > 0 && link.key.covers(part.log) && !link.key.reserves(part.log)
+        };
+        if session.links()?.iter().any(depends_on_mark)
+            && let Some(log) = session.log(part.log)?.cloned()
+            && !attributes::is_partition(session, &log)?
+        {
+            found.push(part.log);
+        }
+    }
+    Ok(found)
+}
+
 /// Checks the parts of a new append.
 pub(crate) fn check<V: View>(
     session: &mut Session<'_, V>,
     parts: &[PartView<'_>],
 ) -> Result<Result<Bounds, Refused>, ViewError> {
+    let unrelated = unrelated(session, parts)?;
+    let belongs = |link: &Link, log: &str| {
+        link.key.covers(log) && (!unrelated.contains(&log) || link.key.reserves(log))
+    };
     let is_bound = |link: &&Link| {
         link.role == Role::Source
             && link.limits.max_loss_ms > 0
-            && parts.iter().any(|part| link.key.covers(part.log))
+            && parts.iter().any(|part| belongs(link, part.log))
     };
     let links = session.links()?.iter().filter(is_bound);
     let links: Vec<_> =

@@ -20,8 +20,10 @@ pub use self::{
 };
 use crate::{
     apply::Session,
+    attributes::Attributes,
     codec::{Input, Malformed, owned, put_option, put_text, put_varint},
     outcome::Refused,
+    topic,
     types::{Incarnation, LogIndex},
     view::{View, ViewError},
 };
@@ -77,12 +79,14 @@ impl Mirroring {
     }
 }
 
-/// Why no log can be created under this name here, if that is so.
+/// Why no log with this name and these attributes can be created here, if that is so.
 pub(crate) fn reserved<V: View>(
     session: &mut Session<'_, V>,
     name: &str,
+    attributes: Option<&Attributes>,
 ) -> Result<Option<Refused>, ViewError> {
-    let link = session.links()?.iter().find(|link| link.copies(name));
+    let belongs = |link: &Link| link.key.reserves(name) || topic::is_marked(attributes);
+    let link = session.links()?.iter().find(|link| link.copies(name) && belongs(link));
     Ok(link.map(|link| Refused::Mirrored { log: owned(name), link: link.key.name.clone() }))
 }
 
@@ -91,7 +95,7 @@ pub(crate) fn absent<V: View>(
     session: &mut Session<'_, V>,
     name: &str,
 ) -> Result<Refused, ViewError> {
-    Ok(reserved(session, name)?.unwrap_or_else(|| Refused::LogNotFound(owned(name))))
+    Ok(reserved(session, name, None)?.unwrap_or_else(|| Refused::LogNotFound(owned(name))))
 }
 
 /// The state of a log that a client creates. Once the writing site has changed, this site's own numbers might repeat one

@@ -24,6 +24,7 @@ pub(super) fn apply<V: View>(
         others.iter().position(|link| link.key.name == key.name).map(|at| others.remove(at));
     let refuse = |why| Ok(Done::refused(None, Refused::LinkState { link: key.name.clone(), why }));
     let mut link = match (found, *change) {
+        (Some(link), LinkChange::Extend) if key.extends(&link.key) => link,
         (Some(link), _) if link.key != *key => {
             return refuse("another link has this name here".to_owned());
         }
@@ -87,6 +88,16 @@ pub(super) fn apply<V: View>(
             renamed = promote(session, &link)?;
         }
         (LinkChange::Rejoined { term }, Role::Source) if term == link.term => link.forced = false,
+        (LinkChange::Extend, _) if link.key == *key => {}
+        (LinkChange::Extend, role) => {
+            link.key = key.clone();
+            if let Some(why) = clash(&link, &others) {
+                return refuse(why);
+            }
+            if role == Role::Copy {
+                forget_proofs(session, &mut link, context)?;
+            }
+        }
         (LinkChange::SetLimits(limits), _) => {
             link.limits = limits;
             if limits.max_loss_ms == 0 {
@@ -125,19 +136,39 @@ fn overlap(link: &Link, key: &LinkKey) -> bool {
     key.patterns.iter().any(|pattern| link.key.overlaps(pattern))
 }
 
-fn obstacle_to_creation<V: View>(
-    session: &mut Session<'_, V>,
-    link: &Link,
-    others: &[Link],
-) -> Result<Option<String>, ViewError> {
-    // A log has one source, and doesn't travel to the same peer twice, or back from it.
+/// A log has one source, and doesn't travel to the same peer twice, or back from it.
+fn clash(link: &Link, others: &[Link]) -> Option<String> {
     let clashes = |other: &&Link| {
         let both_copy = (other.role, link.role) == (Role::Copy, Role::Copy);
         other.key.id == link.key.id
             || overlap(other, &link.key) && (both_copy || other.peer == link.peer)
     };
-    if let Some(other) = others.iter().find(clashes) {
-        return Ok(Some(format!("its logs overlap those of link {:?}", other.key.name.as_str())));
+    let other = others.iter().find(clashes)?;
+    Some(format!("its logs overlap those of link {:?}", other.key.name.as_str()))
+}
+
+/// Begins a generation without a run, because earlier proofs of age don't include the added logs.
+fn forget_proofs<V: View>(
+    session: &mut Session<'_, V>,
+    link: &mut Link,
+    context: Context<'_>,
+) -> Result<(), ViewError> {
+    link.generation = context.number();
+    link.run = 0;
+    for (name, mut log) in copies(session, &link.key)? {
+        log.mirroring.copy.as_mut().expect("only copies are listed").generation = link.generation;
+        session.set_log(name.as_str(), Some(log));
+    }
+    Ok(())
+}
+
+fn obstacle_to_creation<V: View>(
+    session: &mut Session<'_, V>,
+    link: &Link,
+    others: &[Link],
+) -> Result<Option<String>, ViewError> {
+    if let Some(why) = clash(link, others) {
+        return Ok(Some(why));
     }
     if link.role == Role::Source {
         return Ok(None);

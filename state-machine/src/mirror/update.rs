@@ -20,6 +20,7 @@ use crate::{
     outcome::{Mirrored, Refused},
     retention::Retained,
     table::Table,
+    topic,
     types::{Incarnation, LogIndex},
     values::LogMeta,
     view::{View, ViewError},
@@ -113,6 +114,17 @@ fn check<'a, V: View>(
         return invalid("it matches none of the link's patterns");
     }
     let found = session.log(update.name.as_str())?.cloned();
+    // A topic's pattern also covers names under which this site may have logs of its own.
+    let is_own =
+        found.as_ref().is_some_and(|log| log.mirroring.copy.is_none() && log.copying.is_none())
+            && link.key.topics().any(|name| topic::includes(name, update.name.as_str()));
+    if is_own && update.source.is_some() {
+        return invalid(
+            "the mirror's site has a log of its own under this partition's name, and a mirror \
+             overwrites nothing. Save its records, and delete it there",
+        );
+    }
+    let found = found.filter(|_| !is_own);
     let Some(source) = &update.source else {
         return Ok(Ok(Checked { update, kept: None, removed: found, batches: &[] }));
     };

@@ -13,7 +13,7 @@ use super::{append, archive, document, names, ok, read, refused, words};
 use crate::cluster::{Cluster, Guard};
 
 /// Salvages a stopped node, and returns the process and its profile.
-pub(super) fn salvage(cluster: &Cluster, node: usize) -> (Guard, String) {
+pub fn salvage(cluster: &Cluster, node: usize) -> (Guard, String) {
     let mut command = program::command(program::node().expect("the server"));
     command.args(words("salvage --listen 127.0.0.1:0 --output json --config"));
     command.arg(cluster.path(&format!("node{node}.toml"))).stdout(Stdio::piped());

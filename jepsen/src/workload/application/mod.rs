@@ -22,7 +22,7 @@ use quorate_jepsen_core::ids::Moment;
 use serde_json::json;
 
 use self::{
-    connection::Connection,
+    connection::{Connection, log_of},
     instance::{Instance, insist},
     journal::Journal,
     seen::{DEAD, DONE, Seen, Stream},
@@ -50,6 +50,7 @@ impl Application {
         let mut connection = Connection::to(world, site)?;
         create(&mut connection).await.map_err(instance::stalled)?;
         if world.topology.sites > 1 {
+            until_mirrored(world).await?;
             cases::mirror_by_name(world).await.map_err(instance::stalled)?;
         }
         let epochs = insist("describing the orders", async || connection.epochs().await).await?;
@@ -134,6 +135,19 @@ async fn create(connection: &mut Connection) -> Result<()> {
     connection.sdk.create_table(Stream::Accounts.name(), &options).await?;
     for log in [Stream::Jobs.name(), DONE, DEAD] {
         connection.sdk.create_log(log, true).await?;
+    }
+    Ok(())
+}
+
+/// Waits until every site has all partitions, although the links were given only the topics' names.
+async fn until_mirrored(world: &World) -> Result<()> {
+    for site in 0..crate::world::mirror::sites(world).len() {
+        let copy = Connection::to(world, site)?;
+        for topic in [Stream::Orders, Stream::Profiles] {
+            for log in (0..topic.partitions()).map(|partition| log_of(topic.name(), partition)) {
+                insist("mirroring a partition", async || copy.read(&log).await).await?;
+            }
+        }
     }
     Ok(())
 }

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 pub(super) const GROUP: &str = "app-billing";
 
 /// The results of jobs. The tag puts them into the group of the queue.
-pub(super) const DONE: &str = "app.{jobs}-done";
+pub(super) const DONE: &str = "app.sdk.{jobs}-done";
 
 /// The dead letters of the queue.
-pub(super) const DEAD: &str = "app.{jobs}-dead";
+pub(super) const DEAD: &str = "app.sdk.{jobs}-dead";
 
 /// Something that the application writes. Each has one writer, which sends one batch at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -38,8 +38,8 @@ impl Stream {
         match self {
             Self::Orders => "app.orders",
             Self::Profiles => "app.profiles",
-            Self::Accounts => "app.accounts",
-            Self::Jobs => "app.{jobs}",
+            Self::Accounts => "app.sdk.accounts",
+            Self::Jobs => "app.sdk.{jobs}",
         }
     }
 

@@ -36,7 +36,7 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use quorate_proto::v1::ErrorKind;
+use quorate_proto::{patterns, topics, v1::ErrorKind};
 use quorate_state_machine::{
     access::{Action, Principal, PrincipalName},
     command::{self, Command},
@@ -138,7 +138,19 @@ impl Caller {
 }
 
 fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError {
-    let what = log.map_or_else(|| action.to_string(), |log| format!("{action} on log {log:?}"));
+    let on_log = |log: &str| match (patterns::topic_in(log), topics::split_name(log)) {
+        (Some(topic), _) => {
+            format!(
+                "{action} on all partitions of topic {topic:?}; the rule for that is {action}:{log}"
+            )
+        }
+        (None, Some((topic, _))) if topics::is_topic_name(topic) => format!(
+            "{action} on log {log:?}; if that is a partition, the rule {action}:{} covers its topic",
+            patterns::of_topic(topic)
+        ),
+        _ => format!("{action} on log {log:?}"),
+    };
+    let what = log.map_or_else(|| action.to_string(), on_log);
     ApiError::of(ErrorKind::NotAllowed, format!("no rule allows {principal:?} to {what}"))
 }
 

@@ -294,7 +294,7 @@ impl Admin {
         let action = rule(&wanted)?.actions.iter().next().expect("a rule has an action");
         let log = (!request.log.is_empty()).then_some(request.log.as_str());
         if let Some(log) = log {
-            self.context.locate(log)?;
+            self.context.locate(quorate_proto::patterns::topic_in(log).unwrap_or(log))?;
         } else if action.concerns_logs() {
             return Err(ApiError::invalid(format!("{action} concerns logs: name one")));
         }
@@ -306,8 +306,17 @@ impl Admin {
         let allows = |rule: &&Rule| {
             Principal { rules: vec![(*rule).clone()], ..Principal::default() }.may(action, log)
         };
-        let rule = principal.rules.iter().find(allows);
-        Ok(wire::ExplainAccessResponse { allowed: rule.is_some(), rule: rule.map(wire_rule) })
+        // A topic may take two rules. The one for its further partitions is shown then.
+        let in_part = |rule: &&Rule| {
+            let names_it = log.is_some_and(|log| rule.logs.contain(log));
+            names_it && rule.actions.allow(action) && principal.may(action, log)
+        };
+        let rule =
+            principal.rules.iter().find(allows).or_else(|| principal.rules.iter().find(in_part));
+        Ok(wire::ExplainAccessResponse {
+            allowed: principal.may(action, log),
+            rule: rule.map(wire_rule),
+        })
     }
 
     pub(in crate::api) async fn change_access(
@@ -341,11 +350,12 @@ impl Admin {
             (limits_storage, FormatLevel::CURSORS, "a limit on stored bytes"),
             (names(Action::Replicate), FormatLevel::MIRRORS, "the action replicate"),
             (names(Action::Delegate), FormatLevel::KAFKA, "the action delegate"),
+            (new().any(|new| new.names_a_topic()), FormatLevel::SAFEGUARDS, "a rule about a topic"),
         ];
         for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {
             // All groups get the table, and none may find something in it that it does not know.
             levels::needs(context, GroupId(0), level, what).await?;
-            // Placement needs a higher level than these in all groups.
+            // With placement, a group on other nodes gets the table once it has this level too.
             for group in context.replicas.local_groups() {
                 if group.state().level() < level {
                     return Err(ApiError::unsupported(format!(

@@ -31,6 +31,8 @@ pub(super) async fn report(
     let name = CursorName::new(&request.name)?;
     let length = request.report.as_ref().map_or(0, |report| report.location.len());
     at_most("the number of bytes in `location`", length as u64, u8::MAX.into())?;
+    // A report must not fail during an upgrade. The archiver warns of these topics itself.
+    let knows_topics = context.replicas.first().group().state().level() >= FormatLevel::SAFEGUARDS;
     let report = request.report.map(|report| Report {
         location: report.location.into(),
         // By the cluster's clock, so that the archiver's own can't hide an alarm.
@@ -38,6 +40,7 @@ pub(super) async fn report(
         max_exposure_ms: report.max_exposure_ms,
         gaps: report.gaps,
         damaged: report.damaged,
+        partial_topics: if knows_topics { report.partial_topics } else { 0 },
     });
     levels::needs(context, FIRST, FormatLevel::COPIES, "an archive").await?;
     context.execute(FIRST, caller.asks(ReportArchive { name, report }), deadline).await?;

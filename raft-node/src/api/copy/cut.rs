@@ -17,6 +17,7 @@ use quorate_state_machine::{
     outcome::LogDescription,
     read::{LogRange, StoredBatch},
     store::ReadView,
+    topic,
     types::{GroupId, Incarnation, LogIndex, LogName, Offset},
     view::ViewError,
 };
@@ -124,15 +125,32 @@ impl Known {
             });
         }
         for name in names {
-            page.extend(view.log(&name)?.filter(|log| self.wants(log)));
+            page.extend(self.wanted(view, view.log(&name)?)?);
             unseen.extend(self.logs.remove_entry(&name));
         }
         let (after, queued, rest, end) = (None, VecDeque::new(), None, Some(end));
         Ok(Cut { known: self, view, with_batches, unseen, page, after, listed, queued, rest, end })
     }
 
-    fn wants(&self, log: &LogDescription) -> bool {
-        log.copying.is_none() && self.matches(&log.name)
+    /// The logs that are exported. A topic's pattern passes over those that are merely named like
+    /// its partitions.
+    fn wanted(
+        &self,
+        view: &ReadView,
+        logs: impl IntoIterator<Item = LogDescription>,
+    ) -> Result<VecDeque<LogDescription>, ViewError> {
+        let mut wanted = VecDeque::new();
+        for log in logs.into_iter().filter(|log| log.copying.is_none() && self.matches(&log.name)) {
+            let name_suffices = self.patterns.iter().any(|pattern| match pattern {
+                Logs::Topic(first) => **first == *log.name.as_str(),
+                other => other.contain(log.name.as_str()),
+            });
+            let log = if name_suffices { log } else { view.with_attributes(log)? };
+            if name_suffices || topic::is_marked(log.attributes.as_ref()) {
+                wanted.push_back(log);
+            }
+        }
+        Ok(wanted)
     }
 }
 
@@ -236,7 +254,7 @@ impl Cut<'_> {
             let logs = self.view.list("", self.after.as_ref().map(LogName::as_str), MAX_PAGE)?;
             self.listed = logs.len() < MAX_PAGE;
             self.after = logs.last().map(|log| log.name.clone());
-            self.page = logs.into_iter().filter(|log| self.known.wants(log)).collect();
+            self.page = self.known.wanted(self.view, logs)?;
         }
         Ok(())
     }

@@ -198,6 +198,10 @@ impl Export {
         if salvaged.is_none() {
             // Earlier levels don't remember trims on request, which an archive must not undo.
             levels::needs(context, group, FormatLevel::COPIES, "an archive").await?;
+            // The caller may store the pattern, so every node has to know its form.
+            if patterns(open)?.iter().any(|logs| matches!(logs, Logs::Topic(_))) {
+                levels::needs(context, group, FormatLevel::SAFEGUARDS, "a whole topic").await?;
+            }
         }
         let view = self.view(group).await?;
         link.map(|link| check_source(&view, link, open.link_term)).transpose()?;

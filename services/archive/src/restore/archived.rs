@@ -108,7 +108,7 @@ impl Archived {
         notes: &mut Vec<String>,
     ) -> Result<BTreeMap<String, Log>, Failure> {
         let point = self.point();
-        let selected = point.logs().filter(|log| args.selects(&log.info.name));
+        let selected = point.logs().filter(|log| args.takes(&log.info));
         let mut logs: BTreeMap<String, Log> =
             selected.map(|log| (log.info.name.clone(), planned(point, log))).collect();
         for gap in point.gaps() {
@@ -164,7 +164,7 @@ impl Archived {
         logs: &mut BTreeMap<String, Log>,
     ) -> Result<(), Failure> {
         let mut spans = Vec::new();
-        for later in next.logs().filter(|log| args.selects(&log.info.name)) {
+        for later in next.logs().filter(|log| args.takes(&log.info)) {
             let name = &later.info.name;
             let same = |log: &Log| log.info.incarnation == later.info.incarnation;
             if !logs.get(name).is_some_and(same) && later.info.created_ms <= until_ms {
@@ -259,6 +259,11 @@ impl Archived {
             }
         }
         Ok(!added.is_empty())
+    }
+
+    /// Where the partitions may be that this round doesn't supply. `topic` is the original name.
+    pub async fn whereabouts(&self, topic: &str, missing: &[u32]) -> String {
+        point::whereabouts(&self.archive, &self.chains, self.point(), topic, missing).await
     }
 
     /// The failure for a pattern that matches no log.

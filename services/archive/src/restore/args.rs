@@ -1,7 +1,9 @@
 //! The command line of `quorate restore`.
 
 use clap::Args;
+use quorate_client::LogInfo;
 use quorate_kit::output::moment::{self, Moment};
+use quorate_proto::{patterns, topics::Mark};
 
 use super::names;
 use crate::store_args::StoreArgs;
@@ -16,7 +18,9 @@ use crate::store_args::StoreArgs;
     The global options name the cluster that is written to. The command prints its plan and asks \
     before it writes. The logs keep their offsets, timestamps, producers and cursors, and are \
     read-only until all of them are complete. If the restore is interrupted, run the same command \
-    again.")]
+    again.\n\n\
+    A topic's name selects all of its partitions. If the cluster still has some of them, only the \
+    others are restored.")]
 pub struct RestoreArgs {
     /// The archive: s3://BUCKET/PREFIX, or a folder
     #[arg(long, value_name = "URL", required_unless_present = "survivors")]
@@ -30,8 +34,8 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_at, allow_hyphen_values = true)]
     #[arg(conflicts_with = "survivors")]
     pub(super) at: Option<At>,
-    /// Restore only these logs: a name, or a prefix that ends with '/', ':' or '.' and a '*'; can be
-    /// repeated
+    /// Restore only these logs: the name of a log or a topic, or a prefix that ends with '/', ':' or
+    /// '.' and a '*'; can be repeated
     #[arg(long, value_name = "PATTERN", default_value = "*", value_parser = parse_pattern)]
     pub(super) logs: Vec<String>,
     /// Put this before each log's name, to restore next to the originals
@@ -76,9 +80,24 @@ impl RestoreArgs {
         self.at.as_ref().map(|at| at.moment.ms)
     }
 
-    /// Whether the log with this original name is to be restored.
+    /// Whether a pattern matches this original name.
     pub(super) fn selects(&self, log: &str) -> bool {
         self.logs.iter().any(|pattern| names::matches(pattern, log))
+    }
+
+    /// Whether a pattern matches the log, or its topic.
+    pub(super) fn takes(&self, log: &LogInfo) -> bool {
+        self.selects(&log.name) || Mark::of(log).is_some_and(|mark| self.selects(mark.topic))
+    }
+
+    /// Patterns that match at least the logs that are taken, and that nodes of every release know.
+    pub(super) fn export_patterns(&self) -> Vec<String> {
+        /// The limit of `Open.patterns`.
+        const MAX_PATTERNS: usize = 64;
+        let topics = self.logs.iter().filter(|pattern| names::is_valid(&format!("{pattern}/1")));
+        let all: Vec<String> =
+            topics.map(|topic| format!("{topic}/*")).chain(self.logs.clone()).collect();
+        if all.len() > MAX_PATTERNS { vec!["*".to_owned()] } else { all }
     }
 
     /// The options in `line`.
@@ -94,6 +113,8 @@ fn parse_at(text: &str) -> Result<At, String> {
 }
 
 fn parse_pattern(text: &str) -> Result<String, String> {
+    // A name selects its topic anyway.
+    let text = patterns::topic_in(text).filter(|topic| names::is_valid(topic)).unwrap_or(text);
     let valid = match text.strip_suffix('*') {
         Some("") => true,
         Some(prefix) => prefix.ends_with(['/', ':', '.']) && names::is_valid(prefix),

@@ -33,6 +33,7 @@ struct PlanView<'a> {
     logs: &'a [Log],
     groups: Vec<Value>,
     notes: &'a [String],
+    incomplete_topics: Vec<Value>,
 }
 
 impl<'a> PlanView<'a> {
@@ -67,6 +68,10 @@ impl<'a> PlanView<'a> {
                 "exact_ms": archived.exact_ms,
             })
         };
+        let incomplete = plan
+            .incomplete
+            .iter()
+            .map(|it| json!({ "topic": it.topic, "missing_partitions": it.missing }));
         Self {
             archive: plan.archived.as_ref().map(archive),
             resumed: plan.resumed,
@@ -76,6 +81,7 @@ impl<'a> PlanView<'a> {
             logs: &plan.logs,
             groups: plan.survivors.groups.iter().map(group).collect(),
             notes: &plan.notes,
+            incomplete_topics: incomplete.collect(),
         }
     }
 }

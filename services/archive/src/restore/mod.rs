@@ -8,6 +8,7 @@
 //! | `point`, `archived` | which round of the archive to restore, and its logs |
 //! | `survivors`, `choice` | what salvaged nodes have, and the source of each group |
 //! | `target`, `names` | the cluster that is written to, and the logs' names in it |
+//! | `topics` | the partitions that are taken, and those that will be missing |
 //! | `label` | what an unfinished log remembers, so that a restore needs no local state |
 //! | `write`, `packer` | the order of the writes, and their requests |
 //! | `show`, `json`, `commands` | the plan and the result, for people and programs |
@@ -25,6 +26,7 @@ mod point;
 mod show;
 mod survivors;
 mod target;
+mod topics;
 mod write;
 
 use std::{

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_client::LogInfo;
 use quorate_kit::{exit::Failure, output::units, shell};
+pub(super) use quorate_proto::patterns::matches;
 use quorate_proto::route::AUDIT_LOG;
 
 use super::{
@@ -27,10 +28,6 @@ pub(super) fn check(name: &str) -> Result<(), Failure> {
     }
     Err(Failure::refused(format!("{name:?} has {} bytes, and {RULE}", name.len()))
         .advise("choose a shorter --prefix"))
-}
-
-pub(super) fn matches(pattern: &str, log: &str) -> bool {
-    pattern.strip_suffix('*').map_or(pattern == log, |prefix| log.starts_with(prefix))
 }
 
 /// The `{tag}` that selects a log's group.
@@ -145,7 +142,9 @@ pub(super) fn compare(
     }
     if !ordinary.is_empty() {
         let example = if logs.iter().all(|log| log.name == log.info.name) {
-            "--prefix restored/"
+            // Kafka's clients can't name a topic with a slash.
+            let has_topics = logs.iter().any(|log| super::topics::id_of(&log.info).is_some());
+            if has_topics { "--prefix restored." } else { "--prefix restored/" }
         } else {
             "another --prefix"
         };

@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, ops::Range};
 
 use quorate_client::LogInfo;
 use quorate_kit::{exit::Failure, options::Global, shell};
-use quorate_proto::{admin::v1::Principal, copy::v1::CursorState};
+use quorate_proto::{
+    admin::v1::Principal,
+    copy::v1::CursorState,
+    patterns::{self, Incomplete},
+};
 
 use super::{
     RestoreArgs,
@@ -13,6 +17,7 @@ use super::{
     names,
     survivors::Survivors,
     target::Target,
+    topics,
 };
 
 const ABANDON: &str = "to start again, use another --prefix, because its logs may have records that \
@@ -30,6 +35,8 @@ pub(super) struct Plan {
     /// To be printed as commands.
     pub principals: Vec<Principal>,
     pub notes: Vec<String>,
+    /// The topics that will lack partitions.
+    pub incomplete: Vec<Incomplete>,
 }
 
 /// A log that is restored.
@@ -141,16 +148,35 @@ impl Plan {
             return Err(Failure::refused("the unfinished restore was begun with other survivors")
                 .advise(format!("to continue it, name the same survivors; {ABANDON}")));
         }
+        topics::keep_selected(&mut logs, args);
         for pattern in &args.logs {
             let stem = pattern.trim_end_matches('*').to_owned();
-            if !logs.range(stem..).next().is_some_and(|(name, _)| names::matches(pattern, name)) {
+            let has_match =
+                logs.range(stem..).next().is_some_and(|(name, _)| names::matches(pattern, name));
+            let topic = patterns::of_topic(pattern);
+            if !has_match && !logs.values().any(|log| patterns::selects(&topic, &log.info)) {
                 return Err(missing(pattern, args, archived.as_ref()).await);
             }
         }
 
         let mut logs: Vec<Log> = logs.into_values().collect();
         names::assign(&mut logs, args.prefix(), target.layout.groups(), &mut notes)?;
-        names::compare(&mut logs, &target.logs, &label, &mut notes)?;
+        target.check_partitions(&logs, args).await?;
+        topics::cancel_deletions(&mut logs);
+        let all = topics::incomplete(&logs, &target.logs, &mut Vec::new());
+        let gaps = explain(&all, args, archived.as_ref()).await;
+        topics::skip_surviving(&mut logs, &target.logs, &label, &mut notes)?;
+        // The target may have everything but a partition that this round lacks too.
+        names::compare(&mut logs, &target.logs, &label, &mut notes).map_err(|mut failure| {
+            gaps.iter().for_each(|gap| failure.what += &format!("; {gap}"));
+            failure
+        })?;
+        let incomplete = topics::incomplete(&logs, &target.logs, &mut notes);
+        notes.extend(if incomplete == all {
+            gaps
+        } else {
+            explain(&incomplete, args, archived.as_ref()).await
+        });
         let mut principals = Vec::new();
         if let Some(archived) = &mut archived {
             if args.all_history {
@@ -191,7 +217,17 @@ impl Plan {
             ));
         }
         let (resumed, resume_retention) = (earlier.is_some(), args.resume_retention);
-        Ok(Self { label, resumed, resume_retention, archived, survivors, logs, principals, notes })
+        Ok(Self {
+            label,
+            resumed,
+            resume_retention,
+            archived,
+            survivors,
+            logs,
+            principals,
+            notes,
+            incomplete,
+        })
     }
 
     pub fn records(&self) -> u64 {
@@ -201,6 +237,25 @@ impl Plan {
     pub fn bytes(&self) -> u64 {
         self.logs.iter().map(|log| log.bytes).sum()
     }
+}
+
+/// A note for each topic, with the round that has its missing partitions.
+async fn explain(
+    topics: &[Incomplete],
+    args: &RestoreArgs,
+    archived: Option<&Archived>,
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    for topic in topics {
+        let original = topic.topic.strip_prefix(args.prefix()).unwrap_or(&topic.topic);
+        notes.push(match archived {
+            Some(archived) => {
+                format!("{topic}: {}", archived.whereabouts(original, &topic.missing).await)
+            }
+            None => topic.to_string(),
+        });
+    }
+    notes
 }
 
 /// For an unfinished restore that would fail again.

@@ -2,8 +2,12 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_archive::{Archive, Chain, Error, Point};
+use quorate_archive::{Archive, Chain, Error, Point, format::Header};
 use quorate_kit::{exit::Failure, output::units::timestamp, shell};
+use quorate_proto::{
+    patterns::{self, Incomplete},
+    topics,
+};
 
 use super::names;
 use crate::{
@@ -152,13 +156,73 @@ pub(super) async fn missing(
     })
 }
 
-/// When the last round before `point` that has a log which matches `pattern` was completed.
+/// When the last round before `point` that has a log which matches `pattern` was completed. For a
+/// topic, it is the last round with all partitions, if there is one: they are deleted one by one.
 async fn last_seen(
     archive: &Archive,
     chains: &[Chain],
     point: &Point,
     pattern: &str,
 ) -> Result<Option<u64>, Error> {
+    let Some(header) = last_round(archive, chains, point, pattern).await? else { return Ok(None) };
+    let last = archive.point(header.chain, header.round).await?;
+    Ok(Some(last_whole(archive, chains, last, pattern).await?.unwrap_or(header.completed_ms)))
+}
+
+/// When the last round up to `point` was completed in which `topic` lacks no partition.
+async fn last_whole(
+    archive: &Archive,
+    chains: &[Chain],
+    mut point: Point,
+    topic: &str,
+) -> Result<Option<u64>, Error> {
+    let pattern = patterns::of_topic(topic);
+    loop {
+        let logs = point.logs().map(|log| &log.info).filter(|log| patterns::selects(&pattern, log));
+        let logs: Vec<_> = logs.collect();
+        let is_present = !logs.is_empty();
+        let Some(incomplete) = Incomplete::among(logs).pop() else {
+            return Ok(is_present.then_some(point.header().completed_ms));
+        };
+        let name = topics::log_name(topic, incomplete.missing[0]);
+        // The search goes by names, so it would find another log of this name again and again.
+        if point.log(&name).is_some() {
+            return Ok(None);
+        }
+        let Some(header) = last_round(archive, chains, &point, &name).await? else {
+            return Ok(None);
+        };
+        point = archive.point(header.chain, header.round).await?;
+    }
+}
+
+/// Where the `missing` partitions of a topic may be, as a part of a sentence.
+pub(super) async fn whereabouts(
+    archive: &Archive,
+    chains: &[Chain],
+    point: &Point,
+    topic: &str,
+    missing: &[u32],
+) -> String {
+    let manifest = archive.manifest();
+    if missing.iter().any(|index| !manifest.covers(&topics::log_name(topic, *index))) {
+        return format!("the archive has only {}", printable(&manifest.patterns.join(", ")));
+    }
+    let logs = format!("--logs {}", shell::word(topic));
+    match last_whole(archive, chains, point.clone(), topic).await {
+        Ok(Some(ms)) => format!("{logs} --at {} has all partitions of that time", timestamp(ms)),
+        Ok(None) => "no round up to this one has all of them".to_owned(),
+        Err(error) => format!("other rounds can't be searched: {}", failure(error)),
+    }
+}
+
+/// The last round up to `point` that has a log which matches `pattern`.
+async fn last_round(
+    archive: &Archive,
+    chains: &[Chain],
+    point: &Point,
+    pattern: &str,
+) -> Result<Option<Header>, Error> {
     let wanted = |log: &str| names::matches(pattern, log);
     let mut seen = archive.last_seen(point, wanted).await?;
     let older = |chain: &&Chain| chain.number < point.header().chain && chain.last_round > 0;
@@ -169,7 +233,7 @@ async fn last_seen(
         let last = archive.point(chain.number, chain.last_round).await?;
         seen = archive.last_seen(&last, wanted).await?;
     }
-    Ok(seen.map(|header| header.completed_ms))
+    Ok(seen)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_kit::output::{Align, Cell, Style, Table, units};
+use quorate_proto::topics;
 use serde::Serialize;
 
 use super::{
@@ -47,6 +48,14 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
     let tables: Vec<&String> = tables.collect();
     if !tables.is_empty() {
         facts.push(("tables", names::some_of(&tables)));
+    }
+    let topics = plan.logs.iter().filter_map(|log| {
+        let count = topics::partition_count(&log.info).filter(|count| *count > 1)?;
+        Some(format!("{} ({count} partitions)", log.name))
+    });
+    let topics: Vec<String> = topics.collect();
+    if !topics.is_empty() {
+        facts.push(("topics", names::some_of(&topics)));
     }
     let limited = plan.logs.iter().filter(|log| log.info.retention.is_some()).count() as u64;
     let retention = match (counted(limited, "log"), plan.resume_retention) {
@@ -178,6 +187,9 @@ pub(super) struct Done {
     seconds: f64,
     retention_commands: Vec<String>,
     access_commands: Vec<String>,
+    /// Programs find these in the plan.
+    #[serde(skip)]
+    incomplete: Vec<String>,
 }
 
 impl Done {
@@ -186,7 +198,16 @@ impl Done {
         let off = plan.logs.iter().filter(|_| !plan.resume_retention);
         let retention_commands = off.filter_map(retention).collect();
         let access_commands = plan.principals.iter().filter_map(commands::access).collect();
-        Self { logs: plan.logs.len(), records, bytes, seconds, retention_commands, access_commands }
+        let incomplete = plan.incomplete.iter().map(ToString::to_string).collect();
+        Self {
+            logs: plan.logs.len(),
+            records,
+            bytes,
+            seconds,
+            retention_commands,
+            access_commands,
+            incomplete,
+        }
     }
 
     /// For people. The commands are complete: they can't be asked for again.
@@ -198,6 +219,10 @@ impl Done {
             units::duration(Duration::from_secs_f64(self.seconds)),
         );
         for (heading, commands) in [
+            (
+                "These topics are incomplete, until their other partitions are restored too:",
+                &self.incomplete,
+            ),
             (
                 "Retention is off. These are the limits at the restored point, and they delete older \
                  records at once; --dry-run shows how many. To turn it on:",

@@ -12,10 +12,12 @@ use quorate_kit::{
 };
 use quorate_proto::{
     copy::v1 as copy,
+    patterns,
     route::{AUDIT_LOG, Layout},
+    topics::Mark,
 };
 
-use super::{RestoreArgs, label::Label, names};
+use super::{RestoreArgs, label::Label, names, plan::Log};
 use crate::groups;
 
 pub(super) struct Target {
@@ -25,6 +27,8 @@ pub(super) struct Target {
     pub layout: Layout,
     /// At least those whose names the restore may want.
     pub logs: BTreeMap<String, LogInfo>,
+    /// The unavailable groups. No pattern needs them, but a topic's further partitions may.
+    missing_groups: Vec<u32>,
 }
 
 impl Target {
@@ -51,12 +55,17 @@ impl Target {
         if args.prefix().is_empty() && args.selects(AUDIT_LOG) {
             stems.push(names::AUDIT_PREFIX.to_owned());
         }
+        // The rest of a partition's topic shows whether that will be whole.
+        let topics = args.logs.iter().flat_map(|pattern| patterns::may_divide(pattern));
+        stems.extend(topics.map(|topic| format!("{}{topic}", args.prefix())));
         stems.sort_unstable();
         stems.dedup_by(|stem, shorter| stem.starts_with(shorter.as_str()));
         let mut logs = BTreeMap::new();
+        let mut missing_groups = Vec::new();
         for stem in stems {
             let listed = Listing::of(&client, &stem, &Consistency::linearizable()).await;
             let mut listed = listed.map_err(failure)?;
+            missing_groups.extend(&listed.missing_groups);
             listed.missing_groups.retain(|group| is_needed(first.layout(), *group, args));
             if !listed.missing_groups.is_empty() {
                 let failure = unavailable(&listed.missing_groups, "nothing was restored");
@@ -66,7 +75,23 @@ impl Target {
         }
         let client = client.with_timeout(global.append_timeout());
         let layout = first.layout();
-        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), layout, logs })
+        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), layout, logs, missing_groups })
+    }
+
+    /// Checks the groups and permissions for the partitions that only their topic's name has selected.
+    pub async fn check_partitions(&self, logs: &[Log], args: &RestoreArgs) -> Result<(), Failure> {
+        let mut last_of_topic = BTreeMap::new();
+        for log in logs.iter().filter(|log| !args.selects(&log.info.name)) {
+            let group = self.layout.group_of(&log.name);
+            if self.missing_groups.contains(&group) {
+                return Err(unavailable(&[group], "nothing was restored").at("the target cluster"));
+            }
+            last_of_topic.insert(Mark::of(&log.info).map(|mark| mark.topic), &log.name);
+        }
+        for name in last_of_topic.into_values() {
+            open(&self.client, self.layout.group_of(name), name).await?;
+        }
+        Ok(())
     }
 
     /// The label of an unfinished restore with these options from this archive.

@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use super::{
 use crate::args::RunArgs;
 
 pub struct Archiver {
+    /// With the archive's patterns, which may have been extended to whole topics.
     pub args: RunArgs,
     pub timing: Timing,
     pub global: Global,
@@ -46,6 +47,10 @@ pub struct Archiver {
     pub principals: RefCell<Option<GetAccessResponse>>,
     pub holds_changed: Notify,
     pub damage_found: Notify,
+    /// The topics that are archived in part.
+    pub partial_topics: RefCell<BTreeSet<String>>,
+    /// The patterns have to change, so the archiver starts over.
+    pub outdated: Notify,
 }
 
 impl Archiver {

@@ -5,6 +5,7 @@
 //! | `start`, `archiver` | the checks at the start, and the state that the parts below share |
 //! | `exports`, `rounds` | cuts of the cluster's groups, and storing them in a chain |
 //! | `unreadable` | the groups that are left out because of damage |
+//! | `topics` | extending the patterns to whole topics |
 //! | `holds` | the cursors that keep records until they are archived |
 //! | `report` | the exposure, and telling the cluster about it |
 //! | `upkeep` | beginning and deleting chains |
@@ -27,6 +28,7 @@ mod rounds;
 mod scrub;
 mod start;
 mod timing;
+mod topics;
 mod unreadable;
 mod upkeep;
 
@@ -44,31 +46,43 @@ pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<Exit
     let timing = Timing::new(args.every, args.alarm_after, args.keep, args.once)?;
     let store = args::store(&args.to, &args.store, global, args.single_writer)?;
     if args.once {
-        let (archiver, watcher) = start::start(args, timing, &store, global, output).await?;
-        return once::run(&archiver, watcher).await;
+        loop {
+            let (archiver, watcher) = start::start(args, timing, &store, global, output).await?;
+            tokio::select! {
+                ended = once::run(&archiver, watcher) => return ended,
+                () = archiver.outdated.notified() => {}
+            }
+        }
     }
+    let service = async {
+        loop {
+            if let Some(failure) = serve(args, timing, &store, global, output).await {
+                return failure;
+            }
+        }
+    };
     // A round exists only once it is committed, so the archiver can stop at any moment.
     tokio::select! {
         biased;
         _ = interrupt() => Ok(Exit::Ok),
-        failure = serve(args, timing, &store, global, output) => Err(failure),
+        failure = service => Err(failure),
     }
 }
 
-/// Returns only after a failure that waiting can't fix.
+/// Returns only after a failure that waiting can't fix, or with `None` to start over.
 async fn serve(
     args: &RunArgs,
     timing: Timing,
     store: &Store,
     global: &Global,
     output: Output,
-) -> Failure {
+) -> Option<Failure> {
     let mut trouble = Trouble::new(output, "start", timing.max_backoff);
     let (archiver, mut watcher) = loop {
         match start::start(args, timing, store, global, output).await {
             Ok(started) => break started,
             Err(problem) if problem.is_transient() => trouble.back_off(problem).await,
-            Err(problem) => return problem.into(),
+            Err(problem) => return Some(problem.into()),
         }
     };
     output.note(&format!(
@@ -77,6 +91,9 @@ async fn serve(
         units::duration(timing.every),
         archiver.name
     ));
+    if let Some(failure) = archiver.partial_failure() {
+        problem::warn_of(output, failure);
+    }
     let mut principals = principals::Reader::new(&archiver);
     let rounds = async {
         // The first round should have them.
@@ -89,8 +106,9 @@ async fn serve(
     let mut placer = holds::Placer::new(&archiver);
     let mut reporter = report::Reporter::new(&archiver);
     tokio::select! {
-        failure = rounds => failure,
-        failure = upkeep::keep_up(&archiver) => failure,
+        () = archiver.outdated.notified() => None,
+        failure = rounds => Some(failure),
+        failure = upkeep::keep_up(&archiver) => Some(failure),
         never = watcher.keep_watching(&archiver) => match never {},
         never = placer.keep_placing() => match never {},
         never = reporter.keep_reporting() => match never {},

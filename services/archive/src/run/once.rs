@@ -54,7 +54,7 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
         warn(archiver.output, "the new copy is damaged; check the store");
         return Ok(Exit::Differs);
     }
-    Ok(Exit::Ok)
+    archiver.partial_failure().map_or(Ok(Exit::Ok), Err)
 }
 
 async fn work(archiver: &Archiver) -> Result<(), Problem> {

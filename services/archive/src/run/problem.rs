@@ -127,6 +127,12 @@ pub fn warn(output: Output, text: &str) {
     });
 }
 
+/// Warns of a failure that the archiver outlasts, with its advice.
+pub fn warn_of(output: Output, failure: Failure) {
+    let advice = failure.advice.map(|advice| format!("; {advice}")).unwrap_or_default();
+    warn(output, &(failure.what + &advice));
+}
+
 /// The failures of a step that is repeated. Each cause is reported once, until the step succeeds.
 pub struct Trouble {
     output: Output,

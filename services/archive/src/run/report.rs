@@ -61,6 +61,7 @@ struct Standing {
     rounds: u64,
     gaps: u64,
     damaged: bool,
+    partial_topics: u64,
 }
 
 impl Standing {
@@ -72,6 +73,7 @@ impl Standing {
             rounds: exposure.rounds,
             gaps: archiver.open_gaps(),
             damaged: chains::has_open_damage(&archiver.chains.borrow()),
+            partial_topics: archiver.partial_topics.borrow().len() as u64,
         }
     }
 
@@ -82,7 +84,8 @@ impl Standing {
 
     /// Whether to report this, `age` after `last`.
     fn is_due(&self, last: &Self, age: Duration, interval: Duration) -> bool {
-        let alarms = |of: &Self| (of.gaps, of.damaged, of.is_late_after(Duration::ZERO));
+        let alarms =
+            |of: &Self| (of.gaps, of.damaged, of.partial_topics, of.is_late_after(Duration::ZERO));
         // The cluster extrapolates from the last report, and would raise a false alarm.
         let has_caught_up =
             self.rounds > last.rounds && (last.rounds == 0 || last.is_late_after(interval));
@@ -130,6 +133,7 @@ impl<'a> Reporter<'a> {
             max_exposure_ms: standing.limit.map_or(0, |limit| ms(limit).max(1)),
             gaps: standing.gaps,
             damaged: standing.damaged,
+            partial_topics: standing.partial_topics,
         };
         let sent = client.report_archive(name, Some(report)).await;
         self.last = (sent.is_ok() && now.elapsed() < SLOW).then_some((now, standing));

@@ -23,6 +23,7 @@ use super::{
     exports::Exports,
     problem::{Problem, warn},
     timing::MINUTE,
+    topics,
     unreadable::Unreadable,
 };
 use crate::{
@@ -148,6 +149,9 @@ impl<'a> Rounds<'a> {
         let archiver = self.archiver;
         if self.writer.is_none() {
             let writer = Writer::open(&archiver.archive, self.chain).await?;
+            if !topics::unselected(&archiver.args.logs, writer.point()).is_empty() {
+                archiver.start_over().await;
+            }
             archiver.reached(self.chain, writer.point());
             move_holds(archiver, self.chain, writer.point().logs().map(|log| &log.info));
             self.writer = Some(writer);
@@ -209,6 +213,7 @@ impl<'a> Rounds<'a> {
         archiver.reached(self.chain, point);
         let is_complete = missing_groups.is_empty();
         if is_complete {
+            archiver.partial_topics.replace(topics::partial(&archiver.args.logs, point));
             archiver.exposure.set(archiver.exposure.get().after_round(requested.0));
         }
         note_missing(archiver, &missing_groups, is_first);
@@ -274,6 +279,9 @@ async fn fill(
     let (mut records, mut noted) = (0, Instant::now());
     let mut cut = exports.cut(false);
     while let Some((group, response)) = cut.next().await.transpose()? {
+        if archiver.is_outgrown(&response.changes) {
+            archiver.start_over().await;
+        }
         if planted::is("hold_before_commit") {
             let logs = response.changes.iter().filter_map(|c| c.state.as_ref()?.info.as_ref());
             move_holds(archiver, chain, logs);

@@ -12,15 +12,17 @@ use quorate_kit::{
     output::{Output, units},
     sdk,
 };
+use quorate_proto::patterns::topics_in;
 use tokio::sync::{Notify, watch};
 
 use super::{
     archiver::Archiver,
-    exports::{Changes, Exports, other_history},
+    exports::{Changes, other_history},
     holds::{Holds, Watcher},
     problem::{Problem, warn},
     report::Exposure,
     timing::Timing,
+    topics::{self, Selection},
 };
 use crate::{args::RunArgs, chains, gaps};
 
@@ -52,10 +54,14 @@ pub async fn start(
     };
 
     let client = sdk::listening_client(global, |_| {})?;
-    let positions = past.point.as_ref().map_or(&[][..], |point| &point.header().positions[..]);
-    let mut exports = Exports::open(&client, &args.logs, positions, |_, _| Vec::new()).await?;
     let asked_ms = units::now_ms();
-    let present = exports.changes().await?;
+    let selection =
+        Selection::make(&client, &args.logs, existing.as_ref(), past.point.as_ref(), output)
+            .await?;
+    let mut partial_topics = selection.divided();
+    let Selection { patterns, exports, present } = selection;
+    partial_topics.extend(past.point.iter().flat_map(|point| topics::partial(&patterns, point)));
+    let args = &RunArgs { logs: patterns, ..args.clone() };
     if let Some(archive) = &existing {
         exports.check(archive)?;
         past.point.iter().try_for_each(|point| check_history(archive, point, &present))?;
@@ -66,6 +72,10 @@ pub async fn start(
         Archive::open_or_create(store.clone(), &cluster.cluster_id, initial_groups, &args.logs)
             .await?;
 
+    let earlier = existing.map(|archive| topics_in(&archive.manifest().patterns));
+    for topic in &topics_in(&args.logs) - &earlier.unwrap_or_default() {
+        output.note(&format!("The archive covers all partitions of topic {topic} from now on."));
+    }
     for chain in past.chains.iter().rev().take_while(|chain| !chains::is_sound(chain)) {
         if let Some(damage) = &chain.damaged {
             warn(output, &format!("chain {} is damaged: {damage}", chain.number));
@@ -95,6 +105,8 @@ pub async fn start(
         principals: RefCell::default(),
         holds_changed: Notify::new(),
         damage_found: Notify::new(),
+        partial_topics: RefCell::new(partial_topics),
+        outdated: Notify::new(),
     };
     let watcher = Watcher::new(&archiver, exports, &present);
     Ok((archiver, watcher))

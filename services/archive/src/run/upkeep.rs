@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use quorate_archive::Archive;
 use quorate_kit::{exit::Failure, output::units};
+use quorate_proto::patterns::topics_in;
 
 use super::{archiver::Archiver, problem::Problem};
 use crate::chains;
@@ -50,10 +51,15 @@ async fn check(archiver: &Archiver, replaced: &mut Option<Instant>) -> Result<()
 async fn refresh(archiver: &Archiver) -> Result<(), Problem> {
     let mut listed = archiver.archive.chains().await?;
     // A folder that is not mounted lists no chains, but has no manifest either.
-    if Archive::open(archiver.store.clone()).await?.manifest() != archiver.archive.manifest() {
+    let stored = Archive::open(archiver.store.clone()).await?;
+    if stored.manifest().id != archiver.archive.manifest().id {
         let what =
             format!("another archive has taken the place of {}", archiver.archive.location());
         return Err(Failure::refused(what).advise("check the store, and start again").into());
+    }
+    // Another archiver has extended the archive.
+    if topics_in(&stored.manifest().patterns) != topics_in(&archiver.args.logs) {
+        archiver.start_over().await;
     }
     archiver.chains.send_modify(|known| {
         for chain in &mut listed {

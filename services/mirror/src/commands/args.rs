@@ -46,13 +46,19 @@ pub(super) enum Command {
     },
     /// Change a link's limits
     Set(SetArgs),
+    /// Add the other partitions of the topics that a link copies only in part
+    #[command(after_help = "Example:\n  \
+        quorate mirror extend dr --from eu.toml\n\n\
+        Ends the alarm link_partial. Runs at either site, keeps the existing copies, and can be \
+        repeated. You and the link's runners need replicate on TOPIC/# at both sites.")]
+    Extend(LinkArgs),
     /// Make this site the source, without loss
     #[command(after_help = "Example:\n  \
         quorate mirror switch dr --from eu.toml\n\n\
         Catches up, makes the other site read-only, copies the rest, and then opens this site for \
         writers. A running mirror reverses its direction. If the command is interrupted, the logs \
         may have no writing site until you repeat it. They never have two.")]
-    Switch(LinkArgs),
+    Switch(SwitchArgs),
     /// Make this site the source although the other is gone; records may be lost
     Promote(PromoteArgs),
     /// After a promotion, save what was lost and make the old source a copy
@@ -72,6 +78,15 @@ pub(super) struct LinkArgs {
 }
 
 #[derive(Clone, Debug, Args)]
+pub(super) struct SwitchArgs {
+    #[command(flatten)]
+    pub link: LinkArgs,
+    /// Don't extend the link to whole topics first; partitions outside it stay where they are
+    #[arg(long)]
+    pub allow_partial_topics: bool,
+}
+
+#[derive(Clone, Debug, Args)]
 pub(super) struct OneOrBothSites {
     /// The link's name
     pub name: String,
@@ -88,7 +103,7 @@ pub(super) struct OneOrBothSites {
 pub(super) struct CreateArgs {
     #[command(flatten)]
     pub link: LinkArgs,
-    /// Copy this log, or the logs that match a pattern such as 'orders/*'; can be repeated
+    /// Copy this log or topic, or the logs that match a pattern such as 'orders/*'; can be repeated
     #[arg(long, value_name = "PATTERN", value_delimiter = ',', required = true)]
     pub logs: Vec<String>,
     /// Refuse appends at the source while one that is older than this is not copied; 0: never

@@ -10,15 +10,16 @@ use quorate_kit::{
     sdk, shell,
     target::Target,
 };
+use quorate_proto::patterns::Incomplete;
 use serde_json::{Value, json};
 
 use super::{
     args::{PromoteArgs, RejoinArgs},
     lost::{self, Keep, Saver},
     sites::Sites,
-    time,
+    time, topics,
 };
-use crate::{Loss, LostLog, Preview};
+use crate::{Loss, LostLog, Preview, topics::name_topics};
 
 /// A longer list would delay the promotion, and hide the age.
 const SHOWN_LOGS: usize = 50;
@@ -58,6 +59,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     let document = json!({
         "name": name, "promoted": force, "term": term, "age_ms": link.age_ms,
         "max_loss_ms": link.limits.max_loss_ms, "logs": Value::from_iter(logs.iter().map(end)),
+        "incomplete_topics": topics::incomplete_document(&Incomplete::among(logs)),
     });
     let name = shell::word(name);
     let loss = link.limits.max_loss_ms;
@@ -117,7 +119,7 @@ fn preview_text(Preview { link, logs }: &Preview, color: bool) -> String {
              may lose rows of any age.\n"
         );
     }
-    text
+    text + &topics::incomplete_text(&Incomplete::among(logs))
 }
 
 fn saved_file(log: &LostLog, dir: Option<&Path>) -> Option<String> {
@@ -133,31 +135,49 @@ pub fn loss_document(loss: &Loss, dir: Option<&Path>) -> Value {
             "trimmed_records": log.start_offset.saturating_sub(log.offsets.start),
         })
     });
+    let topics = loss.topics.iter().map(|topic| {
+        json!({ "topic": topic.name, "partitions": topic.partitions, "settings": topic.settings })
+    });
     json!({
         "lost_records": loss.records(), "lost": logs.collect::<Vec<_>>(),
         "lost_deletions": loss.deletions, "sealed": loss.sealed,
+        "topics": topics.collect::<Vec<_>>(), "partial_topics": loss.partial_topics,
     })
 }
 
-/// The commands that append a saved file at the new source, each on a new line.
-fn append_commands(log: &LostLog, file: &Path) -> String {
+/// The commands that append a saved file at the new source, each on a new line. They don't create
+/// a partition, which would be an ordinary log then.
+fn append_commands(log: &LostLog, is_partition: bool, file: &Path) -> String {
     let name = shell::word(&log.name);
     let mut text = String::new();
     let since = log.offsets.start;
     let options = match log.promoted_incarnation {
-        _ if !log.table => "--create".to_owned(),
-        Some(incarnation) => format!("--unchanged-since {since} --if-incarnation {incarnation}"),
+        _ if !log.table && is_partition => String::new(),
+        _ if !log.table => "--create ".to_owned(),
+        Some(incarnation) => format!("--unchanged-since {since} --if-incarnation {incarnation} "),
+        None if is_partition => "--unchanged-since 0 ".to_owned(),
         None => {
             text += &format!("\n    quorate log create --table --if-absent -- {name}");
-            "--unchanged-since 0".to_owned()
+            "--unchanged-since 0 ".to_owned()
         }
     };
-    text + &format!("\n    quorate append {options} --format json -- {name} {}", shell::path(file))
+    text + &format!("\n    quorate append {options}--format json -- {name} {}", shell::path(file))
 }
 
 /// `elsewhere` is the new source, unless that is this site.
 fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> String {
     let mut text = format!("Lost records: {}\n", units::grouped(loss.records()));
+    let at_new_source =
+        |commands: String| elsewhere.map(|target| target.qualify(&commands)).unwrap_or(commands);
+    for topic in &loss.topics {
+        let commands = at_new_source(topics::completing_commands(topic));
+        if !commands.is_empty() {
+            text += &format!(
+                "  topic {}: the new source lacks partitions; first run{commands}\n",
+                topic.name
+            );
+        }
+    }
     for log in &loss.logs {
         text += &match log.offsets.clone().next_back() {
             Some(last) => format!("  {}: offsets {} to {last}", log.name, log.offsets.start),
@@ -169,13 +189,22 @@ fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> Str
                 &format!(" (those before {} were trimmed, and {fate} be saved)", log.start_offset);
         }
         if let Some(file) = saved_file(log, dir) {
-            let commands = append_commands(log, Path::new(&file));
+            let is_partition = loss.topics.iter().any(|topic| topic.has(&log.name));
+            let commands = append_commands(log, is_partition, Path::new(&file));
             text += "; saved for";
-            text += &elsewhere.map(|target| target.qualify(&commands)).unwrap_or(commands);
+            text += &at_new_source(commands);
         }
         text.push('\n');
     }
     text.extend(loss.deletions.iter().map(|log| format!("  {log}: its deletion\n")));
+    if !loss.partial_topics.is_empty() {
+        text += &format!(
+            "The link covers only a part of {}. The other partitions are not counted or saved: they \
+             stay at the old source, and accept appends there. To move them, archive them there and \
+             restore them at the new source.\n",
+            name_topics(&loss.partial_topics)
+        );
+    }
     text + if loss.sealed { "" } else { "The old source accepts appends, so the loss may grow.\n" }
 }
 
@@ -186,7 +215,7 @@ pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Resul
     let elsewhere = (!is_promoted_here).then_some(&sites.other_target);
     let answer = |loss: Option<&Loss>, rejoined: bool| {
         let dir = args.save_lost.as_deref().filter(|_| rejoined);
-        let none = Loss { term: 0, sealed: true, logs: Vec::new(), deletions: Vec::new() };
+        let none = Loss { sealed: true, ..Loss::default() };
         let mut document = loss_document(loss.unwrap_or(&none), dir);
         (document["name"], document["rejoined"]) = (json!(name), json!(rejoined));
         output.answer(&document, || match loss.map(|loss| loss_text(loss, dir, elsewhere)) {

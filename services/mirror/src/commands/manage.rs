@@ -1,20 +1,34 @@
 //! `quorate mirror create`, `set` and `switch`.
 
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk, shell};
+use quorate_proto::patterns::{self, Incomplete};
 use serde_json::json;
 
 use super::{
-    args::{CreateArgs, LinkArgs, SetArgs},
+    args::{CreateArgs, LinkArgs, SetArgs, SwitchArgs},
     sites::Sites,
-    time,
+    time, topics,
 };
-use crate::{Error, Limits};
+use crate::{
+    Error, Limits,
+    site::{Site, is_copy},
+    topics::name_topics,
+};
 
 pub async fn create(args: &CreateArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let CreateArgs { link: LinkArgs { name, from }, logs, max_loss_ms, max_age_ms } = args;
     let sites = Sites::open(name, from, global).await?;
     let limits = Limits { max_loss_ms: *max_loss_ms, max_age_ms: *max_age_ms };
     let created = sites.mirror.create(logs, limits).await.map_err(|e| sites.failure(e))?;
+    let (here, _) = sites.mirror.sites(true).await.map_err(|e| sites.failure(e))?;
+    let logs = &here.rows[0].patterns;
+    let topics = patterns::topics_in(logs);
+    let whole = match topics.is_empty() {
+        true => String::new(),
+        false => {
+            format!("That includes all partitions of {}, also later ones.\n", name_topics(&topics))
+        }
+    };
     let document = json!({
         "name": name, "created": created, "patterns": logs,
         "max_loss_ms": max_loss_ms, "max_age_ms": max_age_ms,
@@ -22,7 +36,7 @@ pub async fn create(args: &CreateArgs, global: &Global, output: Output) -> Resul
     let state = if created { "was created" } else { "already exists" };
     let (logs, limits, profile) = (logs.join(", "), describe(limits), &sites.profile);
     let text = format!(
-        "The link {name} {state}: this site is the copy of {logs}.\n{limits}\n\
+        "The link {name} {state}: this site is the copy of {logs}.\n{whole}{limits}\n\
          To start copying, run this as a service:\n  \
          quorate mirror run --from {profile} {}\n",
         shell::operand(name)
@@ -57,7 +71,8 @@ pub async fn set(args: &SetArgs, global: &Global, output: Output) -> Result<(), 
     output.answer(&document, || format!("Changed {name} at {scope}.\n{}", describe(limits)))
 }
 
-pub async fn switch(args: &LinkArgs, global: &Global, output: Output) -> Result<(), Failure> {
+pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    let SwitchArgs { link: args, allow_partial_topics } = args;
     let sites = Sites::open(&args.name, &args.from, global).await?;
     let not_begun = |error| match error {
         Error::Client(_) => {
@@ -65,11 +80,27 @@ pub async fn switch(args: &LinkArgs, global: &Global, output: Output) -> Result<
         }
         _ => error.into(),
     };
-    sites.mirror.sites(true).await.map_err(not_begun)?;
+    let (here, other) = sites.mirror.sites(true).await.map_err(not_begun)?;
+    // An interrupted switch has stopped the writers, so nothing may keep it from finishing.
+    let is_beginning = other.feeds(&here) && !other.rows.iter().any(is_copy);
+    if is_beginning && !allow_partial_topics {
+        sites.mirror.extend().await.map_err(|error| match error {
+            Error::State(_) => Failure::from(error)
+                .at("the switch would move only some partitions of a topic")
+                .advise("fix that and repeat the command, or add --allow-partial-topics"),
+            _ => sites.failure(error).at("the switch has not begun"),
+        })?;
+    }
     let switched = sites.mirror.switch().await.map_err(|error| match error {
         Error::NoLink(_) | Error::Mismatch(_) | Error::State(_) => error.into(),
         _ => sites.failure(error).at("the switch is unfinished, so there may be no writing site"),
     })?;
+    let moved =
+        async { Site::read(&here.client, &args.name, true).await?.complete()?.list().await };
+    let moved = moved.await.map_err(|error| {
+        sites.failure(error).at("this site is the source, but its topics could not be checked")
+    })?;
+    let incomplete = Incomplete::among(moved.logs.values());
     let (name, term) = (&args.name, switched.term);
     // The pause of an interrupted switch began before this command.
     let paused = switched.paused.filter(|_| !switched.resumed);
@@ -77,9 +108,14 @@ pub async fn switch(args: &LinkArgs, global: &Global, output: Output) -> Result<
     let state =
         format!("This site is the source of {name}, in term {term}. Point the writers at it.");
     let text = match paused_ms.map(time) {
+        _ if !incomplete.is_empty() => format!("{state}\n{}", topics::incomplete_text(&incomplete)),
         None if switched.resumed => format!("{state}\nThe interrupted switch lost nothing.\n"),
         None => format!("This site is already the source of {name}, in term {term}.\n"),
         Some(paused) => format!("{state}\nNothing was lost, and writes paused for {paused}.\n"),
     };
-    output.answer(&json!({ "name": name, "term": term, "paused_ms": paused_ms }), || text)
+    let document = json!({
+        "name": name, "term": term, "paused_ms": paused_ms,
+        "incomplete_topics": topics::incomplete_document(&incomplete),
+    });
+    output.answer(&document, || text)
 }

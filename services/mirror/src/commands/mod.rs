@@ -8,6 +8,7 @@ mod manage;
 mod serve;
 mod sites;
 mod status;
+mod topics;
 
 use futures::future::LocalBoxFuture;
 use quorate_kit::{
@@ -34,6 +35,7 @@ pub fn run<'a>(
             Command::Create(args) => manage::create(args, global, output).await?,
             Command::Run(args) => serve::run(args, global, output).await?,
             Command::Set(args) => manage::set(args, global, output).await?,
+            Command::Extend(args) => topics::extend(args, global, output).await?,
             Command::Switch(args) => manage::switch(args, global, output).await?,
             Command::Rejoin(args) => failover::rejoin(args, global, output).await?,
             Command::Delete(args) => delete::run(args, global, output).await?,

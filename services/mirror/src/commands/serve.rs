@@ -45,6 +45,8 @@ fn log(event: &Event, output: Output) {
         Event::CaughtUp => ("caught_up", json!({})),
         Event::Problem(_) => ("problem", json!({})),
         Event::Sealed { term } => ("sealed", json!({ "term": term })),
+        Event::Extended { topics } => ("extended", json!({ "topics": topics })),
+        Event::Partial { topics, .. } => ("partial", json!({ "topics": topics })),
         Event::Lost(loss) => ("lost", loss_document(loss, None)),
     };
     line["event"] = kind.into();

@@ -1,5 +1,7 @@
 //! `quorate mirror status`: what this site knows about its links.
 
+use std::collections::BTreeSet;
+
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -15,6 +17,7 @@ use crate::{
     run::{OF_THE_SOURCE, name_the_source},
     site::is_ending,
     status::missing_groups,
+    topics::name_topics,
 };
 
 /// A runner that works reports several times a second.
@@ -40,7 +43,10 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
             Vec::new()
         }),
     };
-    let attention = |link| outage(link, &missing).or_else(|| attention(link, status.groups));
+    let attention = |link| {
+        let state = outage(link, &missing).or_else(|| attention(link, status.groups));
+        state.into_iter().chain(partial(link)).reduce(|first, second| format!("{first} {second}"))
+    };
     let links: Vec<_> = status.links.iter().map(|link| (link, attention(link))).collect();
     let documents: Vec<_> = links.iter().map(document).collect();
     let mut answer = json!({ "links": documents });
@@ -63,12 +69,29 @@ fn document((link, attention): &(&Link, Option<String>)) -> Value {
         "max_age_ms": link.limits.max_age_ms, "max_loss_ms": link.limits.max_loss_ms,
         "age_ms": link.age_ms, "unconfirmed_ms": link.unconfirmed_ms,
         "behind_records": runner.and_then(|runner| runner.behind_records),
-        "skipped_records": link.skipped_records,
+        "skipped_records": link.skipped_records, "partial_topics": partial_topics(link),
         "attention": attention.as_deref().map(target::qualify),
         "runner": runner.map(|runner| &runner.name),
         "runner_silent_ms": runner.map(|runner| runner.silent_ms),
         "problem": runner.map(|runner| &runner.problem).filter(|text| !text.is_empty()),
     })
+}
+
+fn partial_topics(link: &Link) -> BTreeSet<String> {
+    link.groups.iter().flat_map(|row| row.partial_topics.clone()).collect()
+}
+
+/// Why the link has to be extended, if it has to be.
+fn partial(link: &Link) -> Option<String> {
+    let extend = format!("`quorate mirror extend --from PROFILE {}`", shell::operand(&link.name));
+    if link.groups.iter().any(|row| row.patterns != link.patterns) {
+        return Some(format!("An extension of this link is unfinished. Finish it with {extend}."));
+    }
+    let topics = Some(partial_topics(link)).filter(|topics| !topics.is_empty())?;
+    Some(format!(
+        "It copies only some partitions of {}. Add the others with {extend}.",
+        name_topics(&topics)
+    ))
 }
 
 /// Names the groups of either site that hold up the link. The runner is not to blame then.

@@ -8,7 +8,7 @@ use quorate_client::{
 };
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{BACKOFF, Copied, LaneProgress, Run, Writer, back_off, omissions::Omissions};
+use super::{BACKOFF, Copied, Growth, LaneProgress, Run, Writer, back_off, omissions::Omissions};
 use crate::{
     Error, Event, Result,
     packer::{Packer, Request},
@@ -24,18 +24,32 @@ struct Lane<'a> {
     writer: Writer,
     backoff: Backoff,
     omitted: Omissions,
+    growth: Option<Growth>,
     /// Only with a planted fault.
     late_cursors: Vec<Request>,
 }
 
 impl Run<'_> {
-    pub(super) async fn lane(&self, group: u32, known: Vec<KnownLog>) -> Result<Infallible> {
+    pub(super) async fn lane(
+        &self,
+        group: u32,
+        known: Vec<KnownLog>,
+        growth: Option<Growth>,
+    ) -> Result<Infallible> {
         let packer = Packer::new(self.target.layout, known);
         let writer = Writer::new(self.target, &self.runs, group);
         let late_cursors = Vec::new();
         let omitted = Omissions::default();
-        let mut lane =
-            Lane { run: self, group, packer, writer, backoff: BACKOFF, omitted, late_cursors };
+        let mut lane = Lane {
+            run: self,
+            group,
+            packer,
+            writer,
+            backoff: BACKOFF,
+            omitted,
+            growth,
+            late_cursors,
+        };
         loop {
             let error = match lane.open().await {
                 Ok(export) => lane.follow(export).await?,
@@ -138,6 +152,9 @@ impl Lane<'_> {
         requested: &mut VecDeque<Instant>,
     ) -> Result<()> {
         self.backoff.reset();
+        if let Some(growth) = &self.growth {
+            growth.check(&response.changes)?;
+        }
         let batches = response.changes.iter().flat_map(|change| &change.batches);
         let records: u64 = batches.map(|batch| u64::from(batch.count)).sum();
         let mut requests = self.packer.add(response.changes);

@@ -5,12 +5,17 @@
 //! A run leaves out the target's groups that have no quorum, and ends when one of them returns.
 
 mod feeders;
+mod growth;
 mod lane;
 mod omissions;
 mod prover;
 mod writer;
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    time::Duration,
+};
 
 use futures::{
     FutureExt,
@@ -26,6 +31,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::growth::Growth;
 pub(crate) use self::writer::Writer;
 use crate::{
     Error, Event, Mirror, Result,
@@ -53,6 +59,8 @@ pub(crate) struct Run<'a> {
     term: u64,
     runs: Runs,
     progress: watch::Sender<Progress>,
+    /// The run ends before it copies a part of a topic, except of these. `None`: it never does.
+    pub partial_topics: Option<BTreeSet<String>>,
 }
 
 /// For each group of the target, its number for this run and the entry that granted it.
@@ -165,7 +173,7 @@ impl<'a> Run<'a> {
             max_loss_ms: target.rows[0].max_loss_ms,
         });
         let (key, term) = (target.key(), target.term());
-        Ok(Self { mirror, source, target, runner, key, term, runs, progress })
+        Ok(Self { mirror, source, target, runner, key, term, runs, progress, partial_topics: None })
     }
 
     /// Copies and proves, until the target fails or the link changes. Outages of the source don't end it.
@@ -179,13 +187,14 @@ impl<'a> Run<'a> {
         // After StartRun, so no earlier runner can add to this view.
         let listing = self.target.list().await?;
         self.advance(listing.ends.iter().map(|end| end.log_index), |_| {});
+        let growth = Growth::new(self, listing.logs.values());
         let mut known: Vec<Vec<KnownLog>> = vec![Vec::new(); self.source.groups as usize];
         for (name, log) in listing.logs {
             known[self.source.layout.group_of(&name) as usize].push(known_log(&log));
         }
         let mut loops: Vec<BoxFuture<'_, Result<Infallible>>> = Vec::new();
         for (group, known) in (0..self.source.groups).zip(known) {
-            loops.push(self.lane(group, known).boxed());
+            loops.push(self.lane(group, known, growth.clone()).boxed());
             loops.push(self.confirm(group).boxed());
         }
         for group in &self.target.missing_groups {

@@ -42,30 +42,24 @@ pub(in crate::workload::application) async fn mirror_by_name(world: &World) -> R
 /// Archives a topic by its name, deletes it, and restores all of that archive.
 pub(super) async fn archive_by_name(world: &World, site: usize) -> Result<()> {
     const TOPIC: &str = "app-archived";
-    let copy = bring_back(world, site, TOPIC, &[TOPIC], "*").await?;
+    let copy = bring_back(world, site, TOPIC, "*").await?;
     judge(world, "topic-archived-in-part", &copy, TOPIC).await
 }
 
-/// Archives all partitions of a topic, deletes it, and restores it by its name.
+/// Archives a topic, deletes it, and restores it by its name.
 pub(super) async fn restore_by_name(world: &World, site: usize) -> Result<()> {
     const TOPIC: &str = "app-restored";
-    let copy = bring_back(world, site, TOPIC, &[TOPIC, &format!("{TOPIC}/*")], TOPIC).await?;
+    let copy = bring_back(world, site, TOPIC, TOPIC).await?;
     judge(world, "topic-restored-in-part", &copy, TOPIC).await
 }
 
-/// Creates, archives, deletes and restores a topic, with these patterns for the two commands.
-async fn bring_back(
-    world: &World,
-    site: usize,
-    topic: &str,
-    archived: &[&str],
-    restored: &str,
-) -> Result<Connection> {
+/// Creates, archives, deletes and restores a topic, with this pattern for the restore.
+async fn bring_back(world: &World, site: usize, topic: &str, restored: &str) -> Result<Connection> {
     let cluster = world.site(site);
     let mut connection = Connection::to(world, site)?;
     create(&mut connection, topic).await?;
     let mut archive = cluster.cli(&["archive", "run", "--once", "--hold-bytes", "0", "--to"])?;
-    archive.arg(cluster.own(topic)).args(archived.iter().flat_map(|pattern| ["--logs", pattern]));
+    archive.arg(cluster.own(topic)).args(["--logs", topic]);
     commands::run(archive).await?;
     for partition in 0..PARTITIONS {
         connection.sdk.delete_log(&log_of(topic, partition), None).await?;
@@ -86,7 +80,7 @@ async fn create(connection: &mut Connection, topic: &str) -> Result<()> {
     Ok(())
 }
 
-/// Reads the logs with the SDK, because a gateway would create the missing ones.
+/// Reads the logs with the SDK, which shows each missing one.
 async fn judge(world: &World, name: &'static str, copy: &Connection, topic: &str) -> Result<()> {
     let mut present = Vec::new();
     for partition in 0..PARTITIONS {

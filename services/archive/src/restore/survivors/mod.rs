@@ -52,7 +52,8 @@ impl Survivors {
         logs: &mut BTreeMap<String, Log>,
         notes: &mut Vec<String>,
     ) -> Result<Self, Failure> {
-        let connecting = args.survivors.iter().map(|name| Node::connect(name, global, &args.logs));
+        let patterns = args.export_patterns();
+        let connecting = args.survivors.iter().map(|name| Node::connect(name, global, &patterns));
         let nodes = try_join_all(connecting).await?;
         let Some(newest) = nodes.iter().max_by_key(|node| node.layout.groups()) else {
             return Ok(Self::default());
@@ -60,7 +61,10 @@ impl Survivors {
         check_identities(&nodes, target, archived)?;
         let layout = last_layout(newest, &nodes, archived)?;
 
-        let covered = |log: &str| archived.is_some_and(|a| a.archive.manifest().covers(log));
+        let covered = |log: &Log| {
+            let mut archived = archived.iter().flat_map(|a| &a.archive.manifest().patterns);
+            archived.any(|pattern| quorate_proto::patterns::selects(pattern, &log.info))
+        };
         let partial =
             archived.is_some_and(|a| !a.archive.manifest().patterns.iter().any(|p| p == "*"));
         let (mut groups, mut salvaged, mut lost) = (Vec::new(), Vec::new(), Vec::new());
@@ -85,7 +89,7 @@ impl Survivors {
                 }
                 for (name, log) in logs {
                     // A replica from before a split also has the logs of the child.
-                    if layout.group_of(&name) == number && (others.is_none() || !covered(&name)) {
+                    if layout.group_of(&name) == number && (others.is_none() || !covered(&log)) {
                         let unconfirmed_from = log.unconfirmed_from.filter(|_| !confirmed);
                         salvaged.push((name, Log { unconfirmed_from, ..log }));
                     }

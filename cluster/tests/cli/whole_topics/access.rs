@@ -1,0 +1,85 @@
+//! The rule for a topic, and services whose principal sees only a part of one.
+
+use std::fs;
+
+use super::{fill, has, has_alarm, is_whole, mirror::line, words};
+use crate::{
+    access::with_token,
+    cluster::{Cluster, text},
+    sites::Site,
+};
+
+/// A secured site. Its profile has the token of `service`, which has these rules.
+fn secured(digit: char, rules: &str) -> Site {
+    let id = format!("{digit}0000000-0000-4000-8000-000000000000");
+    let credentials = "ca = \"certs/ca.pem\"\ntoken_file = \"token\"\n";
+    let site = Site::of(Cluster::secured_as(&id, 1), credentials);
+    site.ok(&words(&format!("access add service {rules}")));
+    fs::write(site.path("token"), site.ok(&words("access token service"))).expect("a file");
+    site
+}
+
+/// Runs a command as `service`, and returns its stderr.
+#[track_caller]
+fn exits(site: &Site, line: &str, code: i32) -> String {
+    let output = with_token(site, &site.path("token"), &words(line));
+    assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+    text(&output.stderr)
+}
+
+#[test]
+fn one_rule_covers_a_topic_and_a_rule_for_its_name_does_not() {
+    let site = secured('a', "--allow read,create,configure:t --allow access");
+    site.ok(&words("topic create t --partitions 2"));
+    has(&exits(&site, "read t/1", 1), "read:t/#");
+    exits(&site, "access add other --allow read:t/#", 1);
+
+    site.ok(&words("access add service --allow read,create,configure:t/#"));
+    exits(&site, "topic grow t --partitions 4", 0);
+    exits(&site, "read t/3", 0);
+    has(&exits(&site, "log create t/eu", 1), "no rule allows");
+    exits(&site, "access add other --allow read:t/#", 0);
+    exits(&site, "access add other --allow read:t/*", 1);
+    assert_eq!(site.ok(&words("access explain other read t/#")), "yes: read:t/#\n");
+}
+
+#[test]
+fn an_archiver_that_sees_a_part_says_so_until_its_archive_is_extended() {
+    let site = secured('a', "--allow read:t --allow configure:*");
+    let folder = site.path("backup").display().to_string();
+    let once = format!("archive run --once --logs t --to {folder}");
+    fill(&site, "t");
+    exits(&site, &once, 0);
+    site.ok(&words("topic grow t --partitions 2"));
+    fill(&site, "t/1");
+
+    has(&exits(&site, &format!("{once}-new"), 1), "read:t/#");
+    assert!(!site.path("backup-new/archive.json").exists());
+    has(&exits(&site, &once, 1), "only some partitions of t");
+    site.wait("the alarm", |site| has_alarm(site, "archive_partial"));
+    let restore = format!("restore --from {folder} --logs t --prefix r. --yes");
+    has(&site.ok(&words(&restore)), "topic r.t lacks partition 1: the archive has only t");
+
+    site.ok(&words("access add service --allow read:t/#"));
+    has(&exits(&site, &once, 1), "--logs=t/#");
+    has(&text(&site.quorate(&["archive", "status", &folder]).stdout), "--logs=t/#");
+    exits(&site, &once.replace("--logs t ", "--logs=t/# "), 0);
+    exits(&site, &once, 0);
+    site.wait("the end of the alarm", |site| !has_alarm(site, "archive_partial"));
+    site.ok(&words(&restore));
+    assert_eq!(site.ok(&words("read r.t/1")), "t/1\n");
+}
+
+#[test]
+fn no_link_is_created_by_a_principal_that_may_replicate_only_a_part() {
+    let eu = secured('a', "--allow replicate:t --allow read,operate:*");
+    let us = Site::with_groups(1);
+    eu.ok(&words("topic create t --partitions 2"));
+    fill(&eu, "t");
+    fill(&eu, "t/1");
+    has(&us.fails(&line("create --logs t", &eu), 1), "replicate:t/#");
+    has(&us.ok(&words("mirror status")), "no links");
+    eu.ok(&words("access add service --allow replicate:t/*"));
+    let _runner = us.mirror("dr", &eu, "t");
+    assert!(is_whole(&us, "t", 2));
+}

@@ -1,0 +1,33 @@
+//! What rules and links have to know about topics: the names of partitions, and their mark.
+//!
+//! `quorate_proto::topics` defines the stored form. This crate doesn't know the wire, so a test of
+//! the node compares the two.
+
+use crate::attributes::Attributes;
+
+/// Follows a topic's name in a rule or a pattern.
+pub(crate) const SUFFIX: &str = "/#";
+
+/// The attribute of every partition after the first.
+pub const PARTITION_OF: &str = "kafka.partition_of";
+
+const MAX_PARTITIONS: u32 = 10_000;
+
+/// The topic, if `log` is named like one of its partitions after the first.
+#[must_use]
+pub fn of_partition(log: &str) -> Option<&str> {
+    let (topic, digits) = log.rsplit_once('/')?;
+    let is_index = digits.parse().is_ok_and(|index: u32| index < MAX_PARTITIONS);
+    (is_index && !topic.is_empty() && !digits.starts_with(['0', '+'])).then_some(topic)
+}
+
+/// Whether `text` is the topic's pattern, or a name that one of its partitions can have.
+pub(crate) fn includes(topic: &str, text: &str) -> bool {
+    text == topic || of_partition(text).or(text.strip_suffix(SUFFIX)) == Some(topic)
+}
+
+/// Whether a log with these attributes was created as a partition.
+#[must_use]
+pub fn is_marked(attributes: Option<&Attributes>) -> bool {
+    attributes.is_some_and(|attributes| attributes.entries().contains_key(PARTITION_OF))
+}
