@@ -270,6 +270,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "set_attributes"))
     }
 
+    /// `LogService.AssignPartition`.
+    async fn assign_partition(
+        &self,
+        to: &Endpoint,
+        request: wire::AssignPartitionRequest,
+        timeout: Duration,
+    ) -> Result<wire::AssignPartitionResponse> {
+        Err(unsupported(to, "assign_partition"))
+    }
+
     /// `LogService.CommitCursor`.
     async fn commit_cursor(
         &self,
@@ -573,6 +583,7 @@ macro_rules! unary_rpcs {
             acknowledge(log_service, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, write: true;
             describe_cursors(log_service, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, write: false;
             set_cursor(log_service, wire::SetCursorRequest) -> wire::SetCursorResponse, write: true;
+            assign_partition(log_service, wire::AssignPartitionRequest) -> wire::AssignPartitionResponse, write: false;
             commit_cursor(log_service, wire::CommitCursorRequest) -> wire::CommitCursorResponse, write: true;
             delete_cursor(log_service, wire::DeleteCursorRequest) -> wire::DeleteCursorResponse, write: true;
             report_archive(copy_service, copy::ReportArchiveRequest) -> copy::ReportArchiveResponse, write: true;

@@ -31,6 +31,7 @@ use super::{
     read::ArchiveReads,
     receipts::Receipts,
     relay::Relay,
+    rosters::Rosters,
 };
 use crate::{
     member::NodeId,
@@ -129,6 +130,8 @@ pub struct Context {
     pub relay: Relay,
     /// The copies that other leaders have counted.
     pub receipts: Receipts,
+    /// The workers of the partitions that this node leads.
+    pub rosters: parking_lot::Mutex<Rosters>,
     pub placement: Arc<Placement>,
     /// Where expired records are read from.
     pub archive: ArchiveReads,

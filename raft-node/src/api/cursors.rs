@@ -17,7 +17,7 @@ use quorate_state_machine::{
     level::FormatLevel,
     limits::{MAX_ACKS, MAX_CURSOR_STATE_BYTES, MAX_WORKER_BYTES, check_page_size},
     read::CursorDescription,
-    types::{GroupId, Incarnation, Offset},
+    types::{GroupId, Incarnation, LogName, Offset},
 };
 
 use super::{
@@ -224,11 +224,16 @@ pub(super) async fn acknowledge(
     let wire = request.acknowledgement;
     let wire =
         wire.ok_or_else(|| ApiError::invalid("there is no acknowledgement in the request"))?;
-    if !wire.dead_letter_log.is_empty() {
-        return Err(ApiError::invalid("`dead_letter_log` needs an append to that log"));
+    let dead_letter_log = Some(wire.dead_letter_log.as_str()).filter(|log| !log.is_empty());
+    let dead_letter_log = dead_letter_log.map(LogName::new).transpose()?;
+    if dead_letter_log.is_some() && wire.done.is_empty() {
+        return Err(ApiError::invalid("`dead_letter_log` needs records in `done`"));
     }
     let untried_from = wire.untried_from.map(Offset);
-    let (group, id, ack) = ack(context, wire)?;
+    let (group, id, mut ack) = ack(context, wire)?;
+    if context.replicas.get(group)?.group().state().level() >= FormatLevel::SAFEGUARDS {
+        ack.dead_letter_log = dead_letter_log;
+    }
     let Ack { claim, lease_ms, .. } = ack;
     if untried_from.is_some() && ack != (Ack { claim, lease_ms, release: true, ..Ack::default() }) {
         return Err(ApiError::invalid(

@@ -8,6 +8,7 @@
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
+//! - `assignments`: which worker should claim a partition; `rosters`: the workers that have asked.
 //! - `split_guard`: which logs a split must not separate.
 //! - `salvage`: what a salvaged node refuses; `disk_space`: what a full disk does.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
@@ -18,6 +19,7 @@ pub mod admin;
 pub mod append;
 pub mod append_limit;
 pub mod append_stream;
+mod assignments;
 mod attributes;
 pub mod cluster_check;
 pub mod context;
@@ -44,6 +46,7 @@ mod recent;
 pub mod relay;
 mod request_stream;
 mod retention;
+pub mod rosters;
 pub mod salvage;
 pub mod service;
 mod split_guard;

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
     access::{Credentials, Need, Needs, needs},
-    append, append_stream, attributes,
+    append, append_stream, assignments, attributes,
     context::{Context, Deadline, open, open_stream, unary},
     cursors, forward, logs, metadata, read,
     relay::reads as relay,
@@ -51,6 +51,7 @@ impl LogService for Logs {
         append_multi(AppendMultiRequest) -> AppendMultiResponse = append::append_multi;
         claim(ClaimRequest) -> ClaimResponse = cursors::claim;
         acknowledge(AcknowledgeRequest) -> AcknowledgeResponse = cursors::acknowledge;
+        assign_partition(AssignPartitionRequest) -> AssignPartitionResponse = assignments::assign;
         set_cursor(SetCursorRequest) -> SetCursorResponse = cursors::set;
         commit_cursor(CommitCursorRequest) -> CommitCursorResponse = cursors::commit;
         delete_cursor(DeleteCursorRequest) -> DeleteCursorResponse = cursors::delete;
@@ -198,6 +199,7 @@ needs! {
     wire::ScanTableRequest => Read on log, only_reads;
     wire::SetTableLimitsRequest => Configure on name;
     wire::DescribeCursorsRequest => Read on log, only_reads;
+    wire::AssignPartitionRequest => Read on log;
     wire::SetCursorRequest => Configure on log;
     wire::CommitCursorRequest => Read on log;
 }

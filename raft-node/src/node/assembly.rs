@@ -278,6 +278,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         access: Access::new(settings.access.clone(), clock),
         metrics,
         receipts: Default::default(),
+        rosters: Default::default(),
         salvaged: Default::default(),
     });
     if salvaged.is_none() {

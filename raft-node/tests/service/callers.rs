@@ -53,6 +53,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("AppendMulti", wire::AppendMultiRequest { parts: vec![part()], ..Default::default() }),
         row("Claim", wire::ClaimRequest { log: name(), ..Default::default() }),
         row("Acknowledge", wire::AcknowledgeRequest { acknowledgement: Some(ack()) }),
+        row("AssignPartition", wire::AssignPartitionRequest { log: name(), ..Default::default() }),
         row("DescribeCursors", wire::DescribeCursorsRequest { log: name(), ..Default::default() }),
         row("SetCursor", wire::SetCursorRequest { log: name(), ..Default::default() }),
         row("CommitCursor", wire::CommitCursorRequest { log: name(), ..Default::default() }),

@@ -32,6 +32,8 @@ const DELETE_CURSOR: u8 = 19;
 /// [`CLAIM`], followed by a limit on deliveries.
 const CLAIM_LIMITED: u8 = 21;
 const RELEASE: u8 = 22;
+/// [`ACK`], followed by the dead-letter log to which the worker has appended the records.
+const ACK_DEAD_LETTERS: u8 = 52;
 
 /// Identifies a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,16 +157,23 @@ pub struct Acknowledge {
 answer!(Acknowledge => Acknowledged(incarnation: Incarnation, position: Offset));
 
 impl Replicated for Acknowledge {
-    const KINDS: Kinds = &[(ACK, FormatLevel::CURSORS)];
+    const KINDS: Kinds =
+        &[(ACK, FormatLevel::CURSORS), (ACK_DEAD_LETTERS, FormatLevel::SAFEGUARDS)];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(ACK);
+        out.push(if self.ack.dead_letter_log.is_some() { ACK_DEAD_LETTERS } else { ACK });
         put_id(out, &self.id);
         put_ack(out, &self.ack);
+        if let Some(log) = &self.ack.dead_letter_log {
+            put_text(out, log.as_str());
+        }
     }
 
-    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        Ok(Self { id: id(input)?, ack: ack(input)? })
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let id = id(input)?;
+        let mut ack = ack(input)?;
+        ack.dead_letter_log = (kind == ACK_DEAD_LETTERS).then(|| input.log_name()).transpose()?;
+        Ok(Self { id, ack })
     }
 
     fn permission(&self) -> Permission<'_> {

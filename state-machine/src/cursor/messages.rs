@@ -67,7 +67,7 @@ pub struct Ack {
     pub lease_ms: Option<u64>,
     /// Replaces [`super::Cursor::state`].
     pub state: Option<Bytes>,
-    /// The step that has this acknowledgement moves the records in `done` to this log.
+    /// The records in `done` are moved to this log, in the same step or by an earlier append.
     pub dead_letter_log: Option<LogName>,
 }
 

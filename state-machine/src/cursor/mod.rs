@@ -356,6 +356,10 @@ impl Cursor {
         }
         let before = (ack.state.is_some() && !strict && scene.level >= FormatLevel::SEALS)
             .then(|| (self.position, self.pieces.clone()));
+        // Without an append, an acknowledgement may be repeated, and its dead letters count once.
+        let dead_letter_log = ack.dead_letter_log.as_ref();
+        let dead_letter_log =
+            dead_letter_log.filter(|_| strict || !ack.done.iter().all(|span| self.is_done(*span)));
         let until = now.saturating_add(ack.delay_ms);
         let ended = match self.mode {
             Mode::Ordered => {
@@ -382,7 +386,7 @@ impl Cursor {
         if ended {
             self.claims.retain(|claim| claim.number != number);
         }
-        if let Some(log) = &ack.dead_letter_log {
+        if let Some(log) = dead_letter_log {
             let earlier = self.dead_letters.as_ref().map_or(0, |(count, _)| *count);
             let count = ack.done.iter().map(Span::records).fold(earlier, u64::saturating_add);
             self.dead_letters = Some((count, log.clone()));

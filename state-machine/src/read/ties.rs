@@ -13,6 +13,9 @@ use crate::{
     view::{View, ViewError},
 };
 
+/// The attributes that mark the first partition of a topic, and the others.
+const TOPIC_MARKS: [&str; 2] = ["kafka.partitions", "kafka.partition_of"];
+
 impl<V: View> Reader<V> {
     /// The ties in a log's row, without expired steps. Their cursors and other logs may be gone.
     pub fn stored_ties(&self, log: &LogDescription) -> Result<Vec<Tie>, ViewError> {
@@ -51,13 +54,22 @@ impl<V: View> Reader<V> {
         for (cursor, state) in self.exported(log)?.cursors {
             let stored = of_cursors.iter().find(|tie| tie.cursor() == Some(&cursor));
             // After an upgrade or a restore, the cursor still knows where its last dead letter went.
-            let last_used = state.dead_letters.map(|(_, log)| log);
+            // The workers of a topic reach a dead-letter log in any group.
+            let last_used = match state.dead_letters {
+                Some((_, target)) if stored.is_some() || !self.is_partition(log)? => Some(target),
+                _ => None,
+            };
             let target = stored.and_then(Tie::other).cloned().or(last_used);
             if stored.is_some() || target.is_some() {
                 ties.push(Tie::DeadLetters { cursor, target });
             }
         }
         Ok(ties)
+    }
+
+    fn is_partition(&self, log: &LogDescription) -> Result<bool, ViewError> {
+        let attributes = self.with_attributes(log.clone())?.attributes.unwrap_or_default();
+        Ok(TOPIC_MARKS.iter().any(|mark| attributes.entries().contains_key(*mark)))
     }
 
     /// When the group began to record ties, if it had logs before.

@@ -4337,8 +4337,9 @@ type Acknowledgement struct {
 	// them. Only in Acknowledge, with `release` and without `done`, `back`, `delay_ms` and `state`. Ignored
 	// below format level 6.
 	UntriedFrom *uint64 `protobuf:"varint,11,opt,name=untried_from,json=untriedFrom,proto3,oneof" json:"untried_from,omitempty"`
-	// The records in `done` are moved to this log as dead letters, and the cursor counts them. Only in
-	// AppendMulti, with a part for that log. Ignored below format level 8.
+	// The records in `done` are moved to this log as dead letters, and the cursor counts them. AppendMulti needs a
+	// part for that log, and ignores this below format level 8. In Acknowledge, the worker has appended them already;
+	// it is ignored below format level 14, and refused before version 0.9.0.
 	DeadLetterLog string `protobuf:"bytes,12,opt,name=dead_letter_log,json=deadLetterLog,proto3" json:"dead_letter_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4909,6 +4910,149 @@ func (x *CursorCommit) GetEpoch() uint64 {
 	return 0
 }
 
+type AssignPartitionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The partition's log.
+	Log    string `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	Cursor string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// 16 random bytes that identify the worker, the same for all partitions.
+	Member []byte `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
+	// The partition's number in its topic.
+	Partition uint32 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
+	// How long the worker counts without asking again. 0: 5 seconds. Values above 10 minutes are refused.
+	TtlMs uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// The worker is stopping, and is forgotten at once.
+	Leave         bool `protobuf:"varint,6,opt,name=leave,proto3" json:"leave,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignPartitionRequest) Reset() {
+	*x = AssignPartitionRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignPartitionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignPartitionRequest) ProtoMessage() {}
+
+func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignPartitionRequest.ProtoReflect.Descriptor instead.
+func (*AssignPartitionRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *AssignPartitionRequest) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *AssignPartitionRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *AssignPartitionRequest) GetMember() []byte {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *AssignPartitionRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *AssignPartitionRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *AssignPartitionRequest) GetLeave() bool {
+	if x != nil {
+		return x.Leave
+	}
+	return false
+}
+
+type AssignPartitionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If false, a worker that has the claim should finish the records that it has begun, and release it.
+	Assigned bool `protobuf:"varint,1,opt,name=assigned,proto3" json:"assigned,omitempty"`
+	// Number of workers that the leader knows.
+	Workers       uint32 `protobuf:"varint,2,opt,name=workers,proto3" json:"workers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignPartitionResponse) Reset() {
+	*x = AssignPartitionResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignPartitionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignPartitionResponse) ProtoMessage() {}
+
+func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignPartitionResponse.ProtoReflect.Descriptor instead.
+func (*AssignPartitionResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *AssignPartitionResponse) GetAssigned() bool {
+	if x != nil {
+		return x.Assigned
+	}
+	return false
+}
+
+func (x *AssignPartitionResponse) GetWorkers() uint32 {
+	if x != nil {
+		return x.Workers
+	}
+	return 0
+}
+
 type CommitCursorRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Log         string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -4923,7 +5067,7 @@ type CommitCursorRequest struct {
 
 func (x *CommitCursorRequest) Reset() {
 	*x = CommitCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4935,7 +5079,7 @@ func (x *CommitCursorRequest) String() string {
 func (*CommitCursorRequest) ProtoMessage() {}
 
 func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4948,7 +5092,7 @@ func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
 func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CommitCursorRequest) GetLog() string {
@@ -4997,7 +5141,7 @@ type CommitCursorResponse struct {
 
 func (x *CommitCursorResponse) Reset() {
 	*x = CommitCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5009,7 +5153,7 @@ func (x *CommitCursorResponse) String() string {
 func (*CommitCursorResponse) ProtoMessage() {}
 
 func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5022,7 +5166,7 @@ func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
 func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CommitCursorResponse) GetPosition() []byte {
@@ -5051,7 +5195,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5063,7 +5207,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5076,7 +5220,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -5114,7 +5258,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5126,7 +5270,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5139,7 +5283,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -5173,7 +5317,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5185,7 +5329,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5198,7 +5342,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -5255,7 +5399,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5267,7 +5411,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5280,7 +5424,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -5315,7 +5459,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5327,7 +5471,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5340,7 +5484,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -5377,7 +5521,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5389,7 +5533,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5402,7 +5546,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -5446,7 +5590,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5458,7 +5602,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5471,7 +5615,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -5521,7 +5665,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5533,7 +5677,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5546,7 +5690,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -5578,7 +5722,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5734,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5747,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -5687,7 +5831,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +5843,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +5856,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -5878,7 +6022,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5890,7 +6034,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5903,7 +6047,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -6002,7 +6146,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +6158,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +6171,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -6088,7 +6232,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6100,7 +6244,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6113,7 +6257,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -6138,7 +6282,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6150,7 +6294,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6163,7 +6307,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -6203,7 +6347,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6215,7 +6359,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6228,7 +6372,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -6255,7 +6399,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6267,7 +6411,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6280,7 +6424,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -6385,7 +6529,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6397,7 +6541,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6410,7 +6554,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -6484,7 +6628,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6496,7 +6640,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6509,7 +6653,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -6580,7 +6724,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6592,7 +6736,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6605,7 +6749,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -6683,7 +6827,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6695,7 +6839,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6708,7 +6852,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -6746,7 +6890,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6758,7 +6902,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6771,7 +6915,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -6809,7 +6953,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6821,7 +6965,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6834,7 +6978,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -6877,7 +7021,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6889,7 +7033,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6902,7 +7046,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -6935,7 +7079,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6947,7 +7091,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6960,7 +7104,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -7003,7 +7147,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7015,7 +7159,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7028,7 +7172,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -7059,7 +7203,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7071,7 +7215,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7084,7 +7228,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -7126,7 +7270,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7138,7 +7282,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7151,7 +7295,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -7195,7 +7339,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7207,7 +7351,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7220,7 +7364,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -7297,7 +7441,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7309,7 +7453,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7322,7 +7466,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -7354,7 +7498,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7510,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7523,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -7422,7 +7566,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7434,7 +7578,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7447,7 +7591,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -7510,7 +7654,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7522,7 +7666,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7535,7 +7679,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -8030,7 +8174,17 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"_oldest_ms\"<\n" +
 	"\fCursorCommit\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xbe\x01\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xa5\x01\n" +
+	"\x16AssignPartitionRequest\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x16\n" +
+	"\x06member\x18\x03 \x01(\fR\x06member\x12\x1c\n" +
+	"\tpartition\x18\x04 \x01(\rR\tpartition\x12\x15\n" +
+	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12\x14\n" +
+	"\x05leave\x18\x06 \x01(\bR\x05leave\"O\n" +
+	"\x17AssignPartitionResponse\x12\x1a\n" +
+	"\bassigned\x18\x01 \x01(\bR\bassigned\x12\x18\n" +
+	"\aworkers\x18\x02 \x01(\rR\aworkers\"\xbe\x01\n" +
 	"\x13CommitCursorRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
@@ -8379,7 +8533,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\xf5\x0e\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\xd1\x0f\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -8397,6 +8551,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vAppendMulti\x12\x1e.quorate.v1.AppendMultiRequest\x1a\x1f.quorate.v1.AppendMultiResponse\x12<\n" +
 	"\x05Claim\x12\x18.quorate.v1.ClaimRequest\x1a\x19.quorate.v1.ClaimResponse\x12N\n" +
 	"\vAcknowledge\x12\x1e.quorate.v1.AcknowledgeRequest\x1a\x1f.quorate.v1.AcknowledgeResponse\x12Z\n" +
+	"\x0fAssignPartition\x12\".quorate.v1.AssignPartitionRequest\x1a#.quorate.v1.AssignPartitionResponse\x12Z\n" +
 	"\x0fDescribeCursors\x12\".quorate.v1.DescribeCursorsRequest\x1a#.quorate.v1.DescribeCursorsResponse\x12H\n" +
 	"\tSetCursor\x12\x1c.quorate.v1.SetCursorRequest\x1a\x1d.quorate.v1.SetCursorResponse\x12Q\n" +
 	"\fCommitCursor\x12\x1f.quorate.v1.CommitCursorRequest\x1a .quorate.v1.CommitCursorResponse\x12Q\n" +
@@ -8421,7 +8576,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Ack)(0),                        // 0: quorate.v1.Ack
 	(OnFull)(0),                     // 1: quorate.v1.OnFull
@@ -8489,40 +8644,42 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*DescribeCursorsResponse)(nil), // 63: quorate.v1.DescribeCursorsResponse
 	(*CursorInfo)(nil),              // 64: quorate.v1.CursorInfo
 	(*CursorCommit)(nil),            // 65: quorate.v1.CursorCommit
-	(*CommitCursorRequest)(nil),     // 66: quorate.v1.CommitCursorRequest
-	(*CommitCursorResponse)(nil),    // 67: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 68: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 69: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 70: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 71: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 72: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 73: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 74: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 75: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 76: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 77: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 78: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 79: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 80: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 81: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 82: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 83: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 84: quorate.v1.TailRequest
-	(*ReadResponse)(nil),            // 85: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 86: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 87: quorate.v1.Row
-	(*TableLimits)(nil),             // 88: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 89: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 90: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 91: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 92: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 93: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 94: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 95: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 96: quorate.v1.ScanTableResponse
-	(*SetTableLimitsRequest)(nil),   // 97: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 98: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 99: quorate.v1.ErrorDetail
+	(*AssignPartitionRequest)(nil),  // 66: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 67: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 68: quorate.v1.CommitCursorRequest
+	(*CommitCursorResponse)(nil),    // 69: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 70: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 71: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 72: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 73: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 74: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 75: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 76: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 77: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 78: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 79: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 80: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 81: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 82: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 83: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 84: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 85: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 86: quorate.v1.TailRequest
+	(*ReadResponse)(nil),            // 87: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 88: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 89: quorate.v1.Row
+	(*TableLimits)(nil),             // 90: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 91: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 92: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 93: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 94: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 95: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 96: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 97: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 98: quorate.v1.ScanTableResponse
+	(*SetTableLimitsRequest)(nil),   // 99: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 100: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 101: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	12,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -8538,7 +8695,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	26,  // 10: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	19,  // 11: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	20,  // 12: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	99,  // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	101, // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	18,  // 14: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	0,   // 15: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	59,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -8546,23 +8703,23 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	26,  // 18: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
 	31,  // 19: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
 	30,  // 20: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	91,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	93,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
 	28,  // 22: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
 	29,  // 23: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
 	1,   // 24: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
 	3,   // 25: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
 	31,  // 26: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
 	30,  // 27: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	88,  // 28: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	90,  // 28: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
 	28,  // 29: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
 	27,  // 30: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
 	26,  // 31: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	74,  // 32: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	76,  // 32: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
 	27,  // 33: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	77,  // 34: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	74,  // 35: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	79,  // 34: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	76,  // 35: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
 	27,  // 36: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	77,  // 37: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	79,  // 37: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
 	26,  // 38: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
 	26,  // 39: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
 	26,  // 40: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
@@ -8586,66 +8743,66 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	58,  // 58: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
 	59,  // 59: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
 	26,  // 60: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	74,  // 61: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	76,  // 61: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
 	64,  // 62: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	77,  // 63: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	79,  // 63: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
 	2,   // 64: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	68,  // 65: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	69,  // 66: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	70,  // 65: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	71,  // 66: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
 	65,  // 67: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
 	65,  // 68: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
 	26,  // 69: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	2,   // 70: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
 	52,  // 71: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	69,  // 72: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	71,  // 72: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
 	64,  // 73: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
 	26,  // 74: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	26,  // 75: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	3,   // 76: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
 	4,   // 77: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	75,  // 78: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	77,  // 78: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
 	6,   // 79: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
 	5,   // 80: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	76,  // 81: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	78,  // 81: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
 	31,  // 82: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	78,  // 83: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	74,  // 84: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	81,  // 85: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	79,  // 86: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	93,  // 87: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	83,  // 88: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	85,  // 89: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	99,  // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	80,  // 83: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	76,  // 84: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	83,  // 85: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	81,  // 86: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	95,  // 87: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	85,  // 88: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	87,  // 89: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	101, // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
 	7,   // 91: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	94,  // 92: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	78,  // 93: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	74,  // 94: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	92,  // 95: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	77,  // 96: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	86,  // 97: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	87,  // 98: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	96,  // 92: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	80,  // 93: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	76,  // 94: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	94,  // 95: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	79,  // 96: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	88,  // 97: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	89,  // 98: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
 	14,  // 99: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
 	11,  // 100: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	89,  // 101: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	91,  // 101: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
 	8,   // 102: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	89,  // 103: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	91,  // 103: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
 	30,  // 104: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	88,  // 105: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	74,  // 106: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	77,  // 107: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	87,  // 108: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	74,  // 109: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	77,  // 110: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	87,  // 111: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	88,  // 112: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	90,  // 113: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	90,  // 105: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	76,  // 106: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	79,  // 107: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	89,  // 108: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	76,  // 109: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	79,  // 110: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	89,  // 111: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	90,  // 112: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	92,  // 113: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
 	27,  // 114: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
 	26,  // 115: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
 	10,  // 116: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
 	9,   // 117: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	76,  // 118: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	78,  // 118: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
 	26,  // 119: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	77,  // 120: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	79,  // 120: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
 	32,  // 121: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
 	34,  // 122: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
 	36,  // 123: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
@@ -8661,43 +8818,45 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	24,  // 133: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
 	54,  // 134: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
 	60,  // 135: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	62,  // 136: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	70,  // 137: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	66,  // 138: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	72,  // 139: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	79,  // 140: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	80,  // 141: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	84,  // 142: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	93,  // 143: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	95,  // 144: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	97,  // 145: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	33,  // 146: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	35,  // 147: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	37,  // 148: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	39,  // 149: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	41,  // 150: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	43,  // 151: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	47,  // 152: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	51,  // 153: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	49,  // 154: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	45,  // 155: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	20,  // 156: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	23,  // 157: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	25,  // 158: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	55,  // 159: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	61,  // 160: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	63,  // 161: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	71,  // 162: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	67,  // 163: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	73,  // 164: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	85,  // 165: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	82,  // 166: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	85,  // 167: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	94,  // 168: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	96,  // 169: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	98,  // 170: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	146, // [146:171] is the sub-list for method output_type
-	121, // [121:146] is the sub-list for method input_type
+	66,  // 136: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	62,  // 137: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	72,  // 138: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	68,  // 139: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	74,  // 140: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	81,  // 141: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	82,  // 142: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	86,  // 143: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	95,  // 144: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	97,  // 145: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	99,  // 146: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	33,  // 147: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	35,  // 148: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	37,  // 149: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	39,  // 150: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	41,  // 151: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	43,  // 152: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	47,  // 153: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	51,  // 154: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	49,  // 155: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	45,  // 156: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	20,  // 157: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	23,  // 158: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	25,  // 159: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	55,  // 160: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	61,  // 161: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	67,  // 162: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	63,  // 163: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	73,  // 164: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	69,  // 165: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	75,  // 166: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	87,  // 167: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	84,  // 168: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	87,  // 169: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	96,  // 170: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	98,  // 171: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	100, // 172: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	147, // [147:173] is the sub-list for method output_type
+	121, // [121:147] is the sub-list for method input_type
 	121, // [121:121] is the sub-list for extension type_name
 	121, // [121:121] is the sub-list for extension extendee
 	0,   // [0:121] is the sub-list for field type_name
@@ -8736,34 +8895,34 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[53].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[55].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[57].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[60].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[61].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[68].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[68].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[73].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[79].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[80].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[88].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -8772,7 +8931,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   89,
+			NumMessages:   91,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -55,6 +55,7 @@ const (
 	LogService_AppendMulti_FullMethodName     = "/quorate.v1.LogService/AppendMulti"
 	LogService_Claim_FullMethodName           = "/quorate.v1.LogService/Claim"
 	LogService_Acknowledge_FullMethodName     = "/quorate.v1.LogService/Acknowledge"
+	LogService_AssignPartition_FullMethodName = "/quorate.v1.LogService/AssignPartition"
 	LogService_DescribeCursors_FullMethodName = "/quorate.v1.LogService/DescribeCursors"
 	LogService_SetCursor_FullMethodName       = "/quorate.v1.LogService/SetCursor"
 	LogService_CommitCursor_FullMethodName    = "/quorate.v1.LogService/CommitCursor"
@@ -121,6 +122,10 @@ type LogServiceClient interface {
 	// Acknowledges records, returns them for redelivery, or renews the lease. To append results in the same step, use
 	// AppendMultiRequest.acknowledgements.
 	Acknowledge(ctx context.Context, in *AcknowledgeRequest, opts ...grpc.CallOption) (*AcknowledgeResponse, error)
+	// Tells a worker of a topic whether it should claim this partition. The leader remembers in memory which workers have
+	// asked recently, sorts them by id, and picks number `partition` modulo their count. If every worker asks about every
+	// partition, their shares differ by at most one. The answer is advice: only a claim excludes other workers.
+	AssignPartition(ctx context.Context, in *AssignPartitionRequest, opts ...grpc.CallOption) (*AssignPartitionResponse, error)
 	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(ctx context.Context, in *DescribeCursorsRequest, opts ...grpc.CallOption) (*DescribeCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
@@ -304,6 +309,16 @@ func (c *logServiceClient) Acknowledge(ctx context.Context, in *AcknowledgeReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AcknowledgeResponse)
 	err := c.cc.Invoke(ctx, LogService_Acknowledge_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *logServiceClient) AssignPartition(ctx context.Context, in *AssignPartitionRequest, opts ...grpc.CallOption) (*AssignPartitionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AssignPartitionResponse)
+	err := c.cc.Invoke(ctx, LogService_AssignPartition_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -494,6 +509,10 @@ type LogServiceServer interface {
 	// Acknowledges records, returns them for redelivery, or renews the lease. To append results in the same step, use
 	// AppendMultiRequest.acknowledgements.
 	Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error)
+	// Tells a worker of a topic whether it should claim this partition. The leader remembers in memory which workers have
+	// asked recently, sorts them by id, and picks number `partition` modulo their count. If every worker asks about every
+	// partition, their shares differ by at most one. The answer is advice: only a claim excludes other workers.
+	AssignPartition(context.Context, *AssignPartitionRequest) (*AssignPartitionResponse, error)
 	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(context.Context, *DescribeCursorsRequest) (*DescribeCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
@@ -574,6 +593,9 @@ func (UnimplementedLogServiceServer) Claim(context.Context, *ClaimRequest) (*Cla
 }
 func (UnimplementedLogServiceServer) Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Acknowledge not implemented")
+}
+func (UnimplementedLogServiceServer) AssignPartition(context.Context, *AssignPartitionRequest) (*AssignPartitionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AssignPartition not implemented")
 }
 func (UnimplementedLogServiceServer) DescribeCursors(context.Context, *DescribeCursorsRequest) (*DescribeCursorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeCursors not implemented")
@@ -885,6 +907,24 @@ func _LogService_Acknowledge_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LogService_AssignPartition_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AssignPartitionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).AssignPartition(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_AssignPartition_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).AssignPartition(ctx, req.(*AssignPartitionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _LogService_DescribeCursors_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DescribeCursorsRequest)
 	if err := dec(in); err != nil {
@@ -1095,6 +1135,10 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Acknowledge",
 			Handler:    _LogService_Acknowledge_Handler,
+		},
+		{
+			MethodName: "AssignPartition",
+			Handler:    _LogService_AssignPartition_Handler,
 		},
 		{
 			MethodName: "DescribeCursors",

@@ -348,6 +348,13 @@ impl LogService for Node {
         Err(Status::unimplemented("scripted: an old node"))
     }
 
+    async fn assign_partition(
+        &self,
+        _: Request<wire::AssignPartitionRequest>,
+    ) -> Result<Response<wire::AssignPartitionResponse>, Status> {
+        Err(Status::unimplemented("scripted: an old node"))
+    }
+
     async fn commit_cursor(
         &self,
         _: Request<wire::CommitCursorRequest>,
