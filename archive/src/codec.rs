@@ -6,7 +6,7 @@ use quorate_proto::v1::StoredBatch;
 use sha2::{Digest, Sha256};
 
 use crate::{
-    FIRST_FORMAT, FORMAT,
+    FIRST_FORMAT, FORMAT, TABLE_FORMAT,
     format::{Batches, Block, LogDelta},
 };
 
@@ -25,8 +25,12 @@ pub(crate) fn sha256(bytes: &[u8]) -> Bytes {
 
 /// The lowest format that can describe these logs.
 pub(crate) fn format_for(logs: &[LogDelta]) -> u32 {
-    let has_table = logs.iter().filter_map(LogDelta::info).any(|info| info.table.is_some());
-    if has_table { FORMAT } else { FIRST_FORMAT }
+    let formats = logs.iter().filter_map(LogDelta::info).map(|info| match info.table {
+        Some(_) if info.has_ttl() => FORMAT,
+        Some(_) => TABLE_FORMAT,
+        None => FIRST_FORMAT,
+    });
+    formats.max().unwrap_or(FIRST_FORMAT)
 }
 
 /// An object and its hash.

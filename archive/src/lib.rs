@@ -63,8 +63,10 @@ pub mod format {
     include!(concat!(env!("OUT_DIR"), "/quorate.archive.v1.rs"));
 }
 
-/// The newest version of the stored format. Only objects that describe a table need it: an older
-/// reader would take the table for an ordinary log.
-pub const FORMAT: u32 = 2;
+/// The newest version of the stored format. Only objects that describe a table with a time to live
+/// need it: an older reader would restore rows that never expire.
+pub const FORMAT: u32 = 3;
+/// The version of objects that describe other tables, which an older reader would take for logs.
+const TABLE_FORMAT: u32 = 2;
 /// The version of all other objects.
 const FIRST_FORMAT: u32 = 1;

@@ -296,6 +296,7 @@ impl Client {
             };
             let repeatable = parts
                 .iter()
+                .filter(|part| !part.batch.is_empty())
                 .all(|part| part.conditions.as_ref().is_some_and(|c| c.producer.is_some()));
             let requested = parts.len();
             let request = wire::AppendMultiRequest {

@@ -107,13 +107,15 @@ pub struct RecordDetails {
     pub timestamp_ms: Option<i64>,
     /// The positions of the headers whose value is null rather than empty.
     pub null_headers: Vec<usize>,
+    /// Only in a table: see [`Row::ttl_ms`](crate::table::Row::ttl_ms).
+    pub ttl_ms: Option<u64>,
 }
 
 impl RecordDetails {
     pub(crate) fn of(record: &wire::Record) -> Self {
-        let wire::Record { deleted, null_value, timestamp_ms, ref headers, .. } = *record;
+        let wire::Record { deleted, null_value, timestamp_ms, ttl_ms, ref headers, .. } = *record;
         let null_headers = (0..headers.len()).filter(|at| headers[*at].null_value).collect();
-        Self { deleted, null_value, timestamp_ms, null_headers }
+        Self { deleted, null_value, timestamp_ms, null_headers, ttl_ms }
     }
 
     /// Removes the headers with these names from `record`, whose details these are.
@@ -307,8 +309,10 @@ impl BatchBuilder {
     /// The same as [`Self::push`]. If the details contradict the record, the append fails.
     pub fn push_detailed(&mut self, record: Record, details: &RecordDetails) -> Result<()> {
         record.check()?;
-        let RecordDetails { deleted, null_value, timestamp_ms, ref null_headers } = *details;
-        let mut record = wire::Record { deleted, null_value, timestamp_ms, ..record.into_wire() };
+        let RecordDetails { deleted, null_value, timestamp_ms, ref null_headers, ttl_ms } =
+            *details;
+        let mut record =
+            wire::Record { deleted, null_value, timestamp_ms, ttl_ms, ..record.into_wire() };
         for (at, header) in record.headers.iter_mut().enumerate() {
             header.null_value = null_headers.contains(&at);
         }

@@ -39,7 +39,7 @@ proptest! {
         let (mut details, mut read) = (RecordDetails::of(&read), Record::from_wire(read));
         let (deleted, null_value) = (is_null && record.key.is_some(), is_null && record.key.is_none());
         let null_headers = (0..headers.len()).filter(|at| nulls[*at]).collect();
-        prop_assert_eq!(&details, &RecordDetails { deleted, null_value, timestamp_ms, null_headers });
+        prop_assert_eq!(&details, &RecordDetails { deleted, null_value, timestamp_ms, null_headers, ttl_ms: None });
         prop_assert_eq!((&read.key, &read.value[..]), (&record.key, value.unwrap_or_default()));
         let mut again = BatchBuilder::new();
         again.push_detailed(read.clone(), &details).unwrap();

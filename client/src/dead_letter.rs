@@ -61,6 +61,8 @@ impl DeadLetter {
         mut details: RecordDetails,
     ) -> Result<Batch> {
         details.remove_headers(&mut record, &Self::HEADERS);
+        // A dead letter must not expire, and only a table would accept that.
+        details.ttl_ms = None;
         let fits = |(at, c): &(usize, char)| at + c.len_utf8() <= MAX_ERROR_BYTES;
         let values = [
             from.log.clone(),

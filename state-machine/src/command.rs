@@ -249,7 +249,7 @@ commands! {
     CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel,
     EndProducer,
     SetRetention, Retain,
-    SetTableLimits, SetAttributes,
+    SetTableLimits, ExpireRows, DeleteRows, SetAttributes,
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
     CopyLogs, ReportArchive, SetArchiveReads,
     ChangeLink, MirrorLogs,

@@ -29,6 +29,8 @@
 //! | own      | `O` incarnation, name of a cursor that was created on a copy    | empty                        |
 //! | row      | `Y` incarnation, key                                            | [`crate::table::Row`]        |
 //! | row      | `Z` incarnation, offset                                         | the key of that row          |
+//! | row      | `[` incarnation, deadline, offset                               | empty                        |
+//! | rows due | `r` time, incarnation                                           | empty                        |
 //! | stretch  | `S` incarnation, the offset at which it ends                    | its latest record time, i64  |
 //! | joint    | `J`                                                             | latest step across routing keys |
 //! | ties     | `J` 0                                                           | [`crate::split::ties::RecordedSince`] |
@@ -103,6 +105,10 @@ pub const OWN_CURSOR: u8 = b'O';
 pub const ROW: u8 = b'Y';
 /// The same rows by offset.
 pub const ROW_BY_OFFSET: u8 = b'Z';
+/// The rows that have a time to live of their own, by deadline.
+pub const ROW_BY_DEADLINE: u8 = b'[';
+/// Table of users' tables by when their next row may expire. Its keys are like those of [`DUE`].
+pub const ROWS_DUE: u8 = b'r';
 /// Table of the stretches in the index of record times.
 pub const STRETCH: u8 = b'S';
 /// Table of ties, and of the row about the latest atomic step across routing keys.
@@ -338,6 +344,29 @@ pub fn parse_row_by_offset(key: &[u8]) -> Result<Offset, Malformed> {
     input.end().map(|()| Offset(offset))
 }
 
+/// Key under which a table lists the row with this deadline and offset.
+#[must_use]
+pub fn row_by_deadline(incarnation: Incarnation, deadline: TimestampMs, offset: Offset) -> Key {
+    key(ROW_BY_DEADLINE, [incarnation.0, deadline.0, offset.0])
+}
+
+/// The deadline and the offset in such a key.
+///
+/// # Errors
+/// [`Malformed`] if it is none.
+pub fn parse_row_by_deadline(key: &[u8]) -> Result<(TimestampMs, Offset), Malformed> {
+    let mut input = fields(key, ROW_BY_DEADLINE, "not the key of a deadline")?;
+    let _incarnation = input.u64_be()?;
+    let parsed = (TimestampMs(input.u64_be()?), Offset(input.u64_be()?));
+    input.end().map(|()| parsed)
+}
+
+/// Key of a table in which a row may expire at the time `due`.
+#[must_use]
+pub fn rows_due(due: TimestampMs, incarnation: Incarnation) -> Key {
+    key(ROWS_DUE, [due.0, incarnation.0])
+}
+
 /// Key of the stretch of a log that ends before the offset `end`.
 #[must_use]
 pub fn stretch(incarnation: Incarnation, end: Offset) -> Key {
@@ -489,12 +518,13 @@ pub fn due(due: TimestampMs, incarnation: Incarnation) -> Key {
     key(DUE, [due.0, incarnation.0])
 }
 
-/// The time and the log in the key of a log that is due.
+/// The time and the log in a key of [`DUE`] or [`ROWS_DUE`].
 ///
 /// # Errors
 /// [`Malformed`] if it is none.
 pub fn parse_due(key: &[u8]) -> Result<(TimestampMs, Incarnation), Malformed> {
-    let mut input = fields(key, DUE, "not the key of a log that is due")?;
+    let table = if key.starts_with(&[ROWS_DUE]) { ROWS_DUE } else { DUE };
+    let mut input = fields(key, table, "not the key of a log that is due")?;
     let parsed = (TimestampMs(input.u64_be()?), Incarnation(input.u64_be()?));
     input.end()?;
     Ok(parsed)

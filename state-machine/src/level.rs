@@ -185,6 +185,9 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Links, 1, FormatLevel::MIRRORS),
     (Form::Links, 2, FormatLevel::SAFEGUARDS), // with a topic's pattern
     (Form::Row, 1, FormatLevel::TABLES),
+    (Form::Log, 12, FormatLevel::SAFEGUARDS), // 9, for a table whose rows expire
+    (Form::Part, 3, FormatLevel::SAFEGUARDS), // its records have field 7
+    (Form::Record, 7, FormatLevel::SAFEGUARDS), // time to live
     (Form::JointStep, 1, FormatLevel::SPLITS),
     (Form::Placement, 1, FormatLevel::SPLITS),
     (Form::Ties, 1, FormatLevel::SAFEGUARDS),

@@ -212,6 +212,15 @@ limits! {
     /// Rows that an append passes in search of expired deletions, in addition to two for each row that it changes.
     Replicated TABLE_SWEEP: usize = 64;
 
+    /// Most keys that one step of expiry or of a deletion by prefix passes. Appends wait for a step.
+    Replicated REMOVAL_KEYS: usize = 1000;
+
+    /// Such a step also ends when it has read rows of this many bytes.
+    Replicated REMOVAL_READ_BYTES: usize = 4 * 1024 * 1024;
+
+    /// Such a step also ends when the keys that it deletes have this many bytes.
+    Replicated REMOVAL_KEY_BYTES: usize = 128 * 1024;
+
     /// Most keys of one `GetKeys`, and most keys and prefixes of a tail's filter.
     Edge MAX_KEYS_PER_READ as "keys": usize = 1000;
 

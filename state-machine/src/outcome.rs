@@ -11,7 +11,7 @@ use crate::{
     mirror::{Link, LinkName, Mirroring},
     retention::Retention,
     split::Share,
-    table::Table,
+    table::{ANY_ROW, Table},
     types::{
         AccessRevision, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Sequence,
         TimestampMs, WriterEpoch,
@@ -62,6 +62,8 @@ pub enum Accepted {
     RetentionSet(LogDescription),
     /// The log after the change.
     TableLimitsSet(LogDescription),
+    /// A step of expiry, or of a deletion by prefix.
+    RowsRemoved(RemovedRows),
     /// The log after the change.
     AttributesSet(LogDescription),
     /// The log index at which digests were recorded.
@@ -114,6 +116,17 @@ pub struct Mirrored {
     pub batches: Vec<Appended>,
 }
 
+/// What a step of expiry or of a deletion by prefix has done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemovedRows {
+    /// The batch with one deletion for each row. Its range is empty if no row was removed.
+    pub deletions: Appended,
+    /// Another step has more to do at once.
+    pub has_more: bool,
+    /// Where the next step of a deletion by prefix begins.
+    pub next_key: Option<Bytes>,
+}
+
 /// Where one part of an append went.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
@@ -127,6 +140,14 @@ pub struct Appended {
     pub incarnation: Incarnation,
     /// The incarnation for clients, if it is another.
     pub shown: Option<Incarnation>,
+}
+
+impl Appended {
+    /// The number of its records. Without any, no batch was stored.
+    #[must_use]
+    pub fn records(&self) -> u64 {
+        self.next_offset.0 - self.first_offset.0
+    }
 }
 
 /// A log, without its records.
@@ -408,6 +429,12 @@ pub enum Refused {
         "log {0:?} is not a table. A log must be created as one: quorate log create NAME --table"
     )]
     NoTable(LogName),
+    /// A record has a time to live, but its log has no rows.
+    #[error(
+        "a record has a time to live, but log {0:?} is not a table. Leave it out, and limit the age \
+         of all records with `quorate log retention`"
+    )]
+    TtlWithoutTable(LogName),
     /// A record of the batch has no key, or one that is too long for a table.
     #[error("{}", bad_key(.log, *.record, *.key_bytes))]
     BadKey {
@@ -463,8 +490,11 @@ fn key_mismatch(
     let (shown, rest) = key.split_at(key.len().min(SHOWN_BYTES));
     let key =
         format!("{:?}{}", String::from_utf8_lossy(shown), if rest.is_empty() { "" } else { "…" });
-    let row =
-        |at: Option<Offset>| at.map_or("no row".to_owned(), |at| format!("the row at offset {at}"));
+    let row = |at: Option<Offset>| match at {
+        None => "no row".to_owned(),
+        Some(ANY_ROW) => "a row".to_owned(),
+        Some(at) => format!("the row at offset {at}"),
+    };
     format!("key {key} of table {log:?} has {}, but {} was expected", row(actual), row(expected))
 }
 
@@ -532,6 +562,7 @@ impl Refused {
             Self::BadKey { .. } => 38,
             Self::KeyMismatch { .. } => 39,
             Self::TableFull { .. } => 40,
+            Self::TtlWithoutTable(_) => 49,
             Self::ProducerFenced { .. } => 41,
             Self::AttributesChanged { .. } => 43,
             Self::CommitFenced { .. } => 44,

@@ -183,8 +183,27 @@ impl<V: View> Reader<V> {
             None => keys::due(TimestampMs(0), Incarnation(0)),
         };
         let to = keys::due(TimestampMs(until.0.saturating_add(1)), Incarnation(0));
+        self.due_between(&from, &to, limit)
+    }
+
+    /// Up to `limit` tables in which rows may have expired by the time `until`, the most urgent first.
+    pub fn tables_due(
+        &self,
+        until: TimestampMs,
+        limit: usize,
+    ) -> Result<Vec<(TimestampMs, LogName, Incarnation)>, ViewError> {
+        let to = keys::rows_due(TimestampMs(until.0.saturating_add(1)), Incarnation(0));
+        self.due_between(&[keys::ROWS_DUE], &to, limit)
+    }
+
+    fn due_between(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(TimestampMs, LogName, Incarnation)>, ViewError> {
         let mut due = Vec::new();
-        self.view.scan(&from, &to, &mut |key, _| {
+        self.view.scan(from, to, &mut |key, _| {
             due.push(keys::parse_due(key));
             if due.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;

@@ -16,6 +16,7 @@ mod prost_agreement;
 mod record_times;
 mod rocks;
 mod rocks_model;
+mod row_removal;
 mod script;
 mod splits;
 #[cfg(feature = "rocksdb")]

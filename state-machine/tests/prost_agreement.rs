@@ -32,6 +32,8 @@ pub(super) struct Record {
     pub(super) timestamp_ms: Option<i64>,
     #[prost(bool, tag = "6")]
     pub(super) null_value: bool,
+    #[prost(uint64, optional, tag = "7")]
+    pub(super) ttl_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -120,6 +122,7 @@ fn owned(view: RecordView<'_>) -> Record {
             .collect(),
         deleted: view.deleted,
         timestamp_ms: view.timestamp_ms,
+        ttl_ms: view.ttl_ms,
         null_value: false,
     }
 }
@@ -172,7 +175,7 @@ proptest! {
     /// Consists of the bytes with a meaning, so that many inputs are almost valid.
     #[test]
     fn small_messages_mean_the_same_to_prost(
-        bytes in vec(proptest::sample::select(&[0_u8, 1, 2, 3, 4, 0x0a, 0x12, 0x18, 0x1a, 0x20, 0x22, 0x28, 0x30, 0x80][..]), 0..14)
+        bytes in vec(proptest::sample::select(&[0_u8, 1, 2, 3, 4, 0x0a, 0x12, 0x18, 0x1a, 0x20, 0x22, 0x28, 0x30, 0x38, 0x80][..]), 0..14)
     ) {
         agree(&bytes)?;
     }
@@ -189,6 +192,7 @@ fn agree(bytes: &[u8]) -> Result<(), TestCaseError> {
             latest_ms: times().max().flatten(),
             all_stamped: times().all(|time| time.is_some()),
             has_nulls: theirs.iter().any(has_nulls),
+            has_ttl: theirs.iter().any(|record| record.ttl_ms.is_some()),
         };
         prop_assert_eq!(batch.fields, fields);
         prop_assert_eq!(records(bytes), Ok(theirs.into_iter().map(without_nulls).collect()));
@@ -208,11 +212,13 @@ fn what_protobuf_skips_or_merges_is_refused() {
         (&b""[..], "an empty batch"),
         (b"\x12\x00", "an unknown field of RecordBatch at byte 0"),
         (b"\x0a\x00\x10\x01", "an unknown field at byte 2"),
-        (b"\x0a\x02\x3a\x00", "an unknown field of Record at byte 2"),
+        (b"\x0a\x02\x42\x00", "an unknown field of Record at byte 2"),
         (b"\x0a\x04\x28\x01\x28\x01", "a duplicate field of Record at byte 4"),
         (b"\x0a\x04\x12\x00\x30\x01", "a null value, and a key or a value at byte 2"),
         (b"\x0a\x05\x0a\x01v\x30\x01", "a null value, and a key or a value at byte 2"),
         (b"\x0a\x07\x1a\x05\x12\x01v\x18\x01", "a null value and a value at byte 4"),
+        (b"\x0a\x04\x38\x01\x38\x01", "a duplicate field of Record at byte 4"),
+        (b"\x0a\x06\x12\x00\x20\x01\x38\x01", "and has a time to live at byte 2"),
         (b"\x0a\x02\x20\x00", "an unknown field at byte 2"),
         (b"\x0a\x02\x20\x01", "a record that deletes no key at byte 2"),
         (b"\x0a\x07\x0a\x01v\x12\x00\x20\x01", "deletes its key and has a value at byte 2"),

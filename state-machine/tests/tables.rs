@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// A key, and its value; `None` deletes it.
-type Change<'a> = (&'a str, Option<&'a str>);
+pub(super) type Change<'a> = (&'a str, Option<&'a str>);
 
 fn batch(changes: &[Change<'_>]) -> Batch {
     let records = changes.iter().map(|(key, value)| RecordRef {
@@ -38,7 +38,7 @@ fn batch(changes: &[Change<'_>]) -> Batch {
     Batch::validate(encode(records), None).unwrap()
 }
 
-fn write(changes: &[Change<'_>], conditions: &[(&str, Option<u64>)]) -> Append {
+pub(super) fn write(changes: &[Change<'_>], conditions: &[(&str, Option<u64>)]) -> Append {
     let keys = conditions.iter().map(|(key, offset)| KeyCondition {
         key: Bytes::copy_from_slice(key.as_bytes()),
         offset: offset.map(Offset),
@@ -55,7 +55,7 @@ fn write(changes: &[Change<'_>], conditions: &[(&str, Option<u64>)]) -> Append {
     })
 }
 
-fn create(table: Option<Limits>) -> CreateLog {
+pub(super) fn create(table: Option<Limits>) -> CreateLog {
     CreateLog {
         name: name(),
         if_absent: true,
@@ -78,7 +78,7 @@ fn table(limits: Limits) -> Group {
     group
 }
 
-fn trim(before: u64) -> TrimLog {
+pub(super) fn trim(before: u64) -> TrimLog {
     TrimLog { name: name(), before: Offset(before), incarnation: None }
 }
 
@@ -89,7 +89,7 @@ fn check(group: &Group) -> Result<(), ViewError> {
 }
 
 /// All rows by offset, deletions included. Every way of reading them must agree.
-fn rows(group: &Group) -> Vec<Row> {
+pub(super) fn rows(group: &Group) -> Vec<Row> {
     let (reader, log) = (group.state.reader().unwrap(), group.log());
     let (mut by_key, mut next) = (Vec::new(), Some(Vec::new()));
     while let Some(from) = next {
@@ -110,7 +110,7 @@ fn rows(group: &Group) -> Vec<Row> {
 }
 
 /// Such as `a@3 -b@4`.
-fn summary(group: &Group) -> String {
+pub(super) fn summary(group: &Group) -> String {
     let show = |row: Row| {
         let sign = if row.deleted { "-" } else { "" };
         format!("{sign}{}@{}", String::from_utf8_lossy(&row.key), row.offset)
@@ -143,7 +143,7 @@ proptest! {
 
     #[test]
     fn a_table_is_the_fold_of_its_log(steps in vec(a_step(), 0..25)) {
-        let limits = Limits { max_bytes: None, keep_deletions_ms: 20 };
+        let limits = Limits { keep_deletions_ms: 20, ..Limits::default() };
         let mut group = table(limits);
         // For each key: its offset, its record, and the time of a deletion.
         let mut model: BTreeMap<&str, (u64, Bytes, Option<u64>)> = BTreeMap::new();
@@ -370,7 +370,7 @@ fn copied(first: u64, changes: &[Change<'_>]) -> CopiedBatch {
 }
 
 /// A whole restore of a log that begins at 5, in the middle of a batch.
-fn restore(name: LogName, complete: bool) -> CopyLogs {
+pub(super) fn restore(name: LogName, complete: bool) -> CopyLogs {
     let (label, start, created) = ("restore".into(), Offset(5), TimestampMs(1));
     let table = Some(Limits::default());
     let rows = vec![
@@ -472,4 +472,34 @@ fn a_full_log_accepts_only_deletions_that_remove_rows() {
     group.ok(write(&[("a", None), ("c", None)], &[]));
     assert!(is_refused(&mut group, &[("a", None)]), "the log would grow without a bound");
     assert_eq!(summary(&group), "b@1 -a@2 -c@3");
+}
+
+#[test]
+fn a_part_without_records_guards_an_append_but_not_its_retry() {
+    let mut group = table(Limits::default());
+    let data = LogName::new("b").unwrap();
+    group.ok(CreateLog { name: data.clone(), ..create(None) });
+    group.ok(write(&[("lock", Some("me"))], &[]));
+    let guarded = |sequence, offset| {
+        let mut append = write(&[("unused", None)], &[("lock", Some(offset))]);
+        append.parts[0].batch = Batch::empty();
+        let records = crate::copies::append(None, Some(sequence)).parts.remove(0);
+        append.parts.push(AppendPart { log: data.clone(), ..records });
+        append
+    };
+    assert!(matches!(group.run(guarded(0, 0)), Err(Refused::Undecodable(_))));
+    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    let Accepted::Appended(parts) = group.ok(guarded(0, 0)) else { panic!("an append") };
+    assert_eq!((parts[0].records(), parts[1].records(), group.log().next_offset.0), (0, 2, 1));
+
+    group.ok(write(&[("lock", Some("other"))], &[]));
+    let Accepted::Appended(again) = group.ok(guarded(0, 0)) else { panic!("an append") };
+    assert!(again[1].deduplicated);
+    assert!(matches!(group.run(guarded(1, 0)), Err(Refused::KeyMismatch { .. })));
+    group.ok(guarded(1, u64::MAX));
+    group.ok(write(&[("lock", None)], &[]));
+    assert!(matches!(group.run(guarded(2, u64::MAX)), Err(Refused::KeyMismatch { .. })));
+
+    let alone = Append::one(guarded(2, 0).parts.remove(0));
+    assert!(matches!(group.run(alone), Err(Refused::Undecodable(_))));
 }

@@ -150,7 +150,7 @@ async fn a_wrong_folder_is_refused_and_left_alone() {
     let json = fs::read_to_string(path.join("archive.json")).unwrap();
     let changed = |from, to| Manifest::decode(json.replace(from, to).as_bytes()).unwrap_err();
     assert!(
-        changed("\"format\": 1", "\"format\": 3").to_string().ends_with("install a newer version")
+        changed("\"format\": 1", "\"format\": 9").to_string().ends_with("install a newer version")
     );
     assert_eq!(changed("\"groups\": 2", "\"groups\": 3").damage().unwrap().object, "archive.json");
 
@@ -168,7 +168,7 @@ fn object(format: u32, raw_bytes: u32, body: &[u8]) -> Vec<u8> {
 
 #[test]
 fn an_object_of_a_later_format_is_not_taken_for_damage() {
-    assert_eq!(codec::unseal::<Mark>(&object(3, 0, b"")), Err(Unreadable::NewerFormat(3)));
+    assert_eq!(codec::unseal::<Mark>(&object(9, 0, b"")), Err(Unreadable::NewerFormat(9)));
 }
 
 proptest! {

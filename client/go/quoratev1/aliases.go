@@ -251,6 +251,8 @@ type GetKeysRequest = pb.GetKeysRequest
 type GetKeysResponse = pb.GetKeysResponse
 type ScanTableRequest = pb.ScanTableRequest
 type ScanTableResponse = pb.ScanTableResponse
+type DeleteRowsRequest = pb.DeleteRowsRequest
+type DeleteRowsResponse = pb.DeleteRowsResponse
 type SetTableLimitsRequest = pb.SetTableLimitsRequest
 type SetTableLimitsResponse = pb.SetTableLimitsResponse
 type ErrorDetail = pb.ErrorDetail
@@ -283,6 +285,7 @@ const LogService_Tail_FullMethodName = pb.LogService_Tail_FullMethodName
 const LogService_GetKeys_FullMethodName = pb.LogService_GetKeys_FullMethodName
 const LogService_ScanTable_FullMethodName = pb.LogService_ScanTable_FullMethodName
 const LogService_SetTableLimits_FullMethodName = pb.LogService_SetTableLimits_FullMethodName
+const LogService_DeleteRows_FullMethodName = pb.LogService_DeleteRows_FullMethodName
 
 type LogServiceClient = pb.LogServiceClient
 

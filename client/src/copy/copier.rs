@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_proto::copy::v1::CopyResponse;
 use tokio::sync::mpsc;
 
-use super::{CopyRequest, MAX_REQUEST_BYTES, export::answer};
+use super::{CopyRequest, MAX_REQUEST_BYTES, expiry, export::answer};
 use crate::{
     call::Call,
     client::Client,
@@ -33,6 +33,8 @@ pub struct Copier {
     /// The first log that was sent. The group's leader is remembered under its name.
     route: Option<String>,
     log_index: u64,
+    /// A table with a time to live that was sent. From then on, each stream begins with a check.
+    expiring: Option<String>,
 }
 
 struct Stream {
@@ -54,7 +56,7 @@ impl Client {
     #[must_use]
     pub fn copier(&self) -> Copier {
         let (client, pending) = (self.clone(), VecDeque::new());
-        Copier { client, stream: None, pending, route: None, log_index: 0 }
+        Copier { client, stream: None, pending, route: None, log_index: 0, expiring: None }
     }
 }
 
@@ -73,6 +75,12 @@ impl Copier {
         if bytes > MAX_REQUEST_BYTES {
             let why = format!("the request has {bytes} bytes, and at most {MAX_REQUEST_BYTES}");
             return Err(Error::over_limit("copy_bytes", MAX_REQUEST_BYTES as u64, why));
+        }
+        if self.expiring.is_none()
+            && let Some(table) = expiry::table_with_ttl(&request)
+        {
+            self.flush().await?;
+            self.expiring = Some(table.clone());
         }
         self.stream.iter().for_each(|stream| stream.send(&request));
         self.pending.push_back((request, bytes));
@@ -122,7 +130,11 @@ impl Copier {
             let (oldest, _) = self.pending.front().expect("a request is unanswered");
             let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
                 let oldest = oldest.clone();
+                let expiring = self.expiring.clone();
                 async move {
+                    if let Some(table) = &expiring {
+                        expiry::check_support(&*transport, &to, table, timeout).await?;
+                    }
                     let (requests, receiver) = mpsc::unbounded_channel();
                     requests.send(oldest).expect("the receiver is here");
                     let mut answers = transport.copy(&to, receiver, timeout).await?;

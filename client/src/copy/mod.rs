@@ -2,6 +2,7 @@
 //! [`Client::copier`] writes them into another cluster. `copy.proto` documents the messages.
 
 mod copier;
+mod expiry;
 mod export;
 mod links;
 

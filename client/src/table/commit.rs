@@ -22,7 +22,8 @@ use crate::{
 
 impl Client {
     /// Commits writes to several tables in one atomic step, exactly once. Returns one result for
-    /// each write, in the same order. Each write needs at least one record and a table of its own.
+    /// each write, in the same order. Each write needs a table of its own. A write may have only
+    /// conditions, if another has records; its result has an empty range of offsets.
     /// The tables must be in one group: see [`Self::append_multi`].
     ///
     /// # Errors

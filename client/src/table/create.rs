@@ -86,9 +86,19 @@ impl Client {
         options: &TableOptions,
         attributes: &Attributes,
     ) -> Result<CreatedLog> {
+        self.create_any_table(name, options, attributes, None).await
+    }
+
+    pub(super) async fn create_any_table(
+        &self,
+        name: &str,
+        options: &TableOptions,
+        attributes: &Attributes,
+        default_ttl_ms: Option<u64>,
+    ) -> Result<CreatedLog> {
         let TableOptions { if_absent, read_level, retention, limits } = *options;
         let log = LogOptions { if_absent, read_level, retention: None };
-        let limits = Some(limits.to_wire());
+        let limits = Some(wire::TableLimits { default_ttl_ms, ..limits.to_wire() });
         let created = self.create(name, &log, retention.as_ref(), limits, attributes).await?;
         if created.log.table.is_some() {
             self.saw_table();
@@ -105,7 +115,8 @@ impl Client {
         Err(Error::of(ErrorKind::Unsupported, message).with_effect(effect))
     }
 
-    /// Replaces a table's limits. If `incarnation` is given, only that incarnation is changed.
+    /// Replaces a table's limits, and keeps its default time to live.
+    /// If `incarnation` is given, only that incarnation is changed.
     ///
     /// # Errors
     /// - [`LogNotFound`](ErrorKind::LogNotFound)
@@ -117,7 +128,17 @@ impl Client {
         limits: &TableLimits,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        let limits = Some(limits.to_wire());
+        self.send_table_limits(name, limits, None, incarnation).await
+    }
+
+    pub(super) async fn send_table_limits(
+        &self,
+        name: &str,
+        limits: &TableLimits,
+        default_ttl_ms: Option<u64>,
+        incarnation: Option<u64>,
+    ) -> Result<LogInfo> {
+        let limits = Some(wire::TableLimits { default_ttl_ms, ..limits.to_wire() });
         let request = wire::SetTableLimitsRequest {
             name: name.to_owned(),
             limits,

@@ -22,6 +22,8 @@
 //! | read a prefix or a range | [`Table::scan`] |
 //! | change one key | [`Table::put`], [`Table::delete`], [`Table::put_if`], [`Table::delete_if`] |
 //! | change several keys, all or none | [`Table::write`]; in several tables [`Client::write_tables`] |
+//! | let keys expire | [`Table::put_with_ttl`], [`Client::create_table_with_ttl`], [`Client::set_default_ttl`] |
+//! | delete all keys with a prefix | [`Table::delete_prefix`] |
 //! | see the changes of some keys | [`Tail::filter`](crate::Tail::filter) |
 //! | keep a copy up to date | [`Table::follow`] |
 //! | read from memory, with a proven age | [`Table::cached`] |
@@ -32,9 +34,11 @@
 mod cache;
 mod commit;
 mod create;
+mod expiry;
 mod follow;
 mod get;
 mod lane;
+mod prefix;
 mod row;
 mod scan;
 mod write;
@@ -47,6 +51,7 @@ pub use create::{TableLimits, TableOptions};
 pub use follow::{Follow, FollowEvent, Follower};
 pub use get::{Found, FoundMany};
 pub(crate) use lane::Lanes;
+pub use prefix::DeletedRows;
 pub use quorate_proto::v1::TableInfo;
 pub use row::{KeyFilter, Row};
 pub use scan::{Scan, Scanner};

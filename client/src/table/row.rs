@@ -25,6 +25,9 @@ pub struct Row {
     pub record_timestamp_ms: Option<i64>,
     /// The positions in `headers` of those whose value is null rather than empty.
     pub null_headers: Vec<usize>,
+    /// The row expires this many milliseconds after `timestamp_ms`. 0: never. `None`: the table's
+    /// default applies.
+    pub ttl_ms: Option<u64>,
 }
 
 impl Row {
@@ -36,6 +39,7 @@ impl Row {
             null_value: false,
             timestamp_ms: self.record_timestamp_ms,
             null_headers: self.null_headers.clone(),
+            ttl_ms: self.ttl_ms,
         }
     }
 
@@ -55,6 +59,7 @@ impl Row {
             deleted: record.deleted,
             record_timestamp_ms: details.timestamp_ms,
             null_headers: details.null_headers,
+            ttl_ms: details.ttl_ms,
         })
     }
 

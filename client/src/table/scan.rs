@@ -11,7 +11,7 @@ use crate::{
     bookmark::{Bookmark, Required},
     call::Call,
     consistency::Consistency,
-    errors::{Effect, Error, Result},
+    errors::{Effect, Error, ErrorKind, Result},
     logs::present,
     position::Position,
     runtime,
@@ -68,6 +68,18 @@ impl Scan {
     /// Stops before this key.
     pub fn to_key(mut self, key: impl Into<Bytes>) -> Self {
         self.request.to_key = Some(key.into());
+        self
+    }
+
+    /// Leaves out values and headers. Nodes before version 0.9.0 send them anyway.
+    pub fn keys_only(mut self) -> Self {
+        self.request.keys_only = true;
+        self
+    }
+
+    /// Reads the same range from its last key to its first. This needs version 0.9.0.
+    pub fn reverse(mut self) -> Self {
+        self.request.reverse = true;
         self
     }
 
@@ -138,10 +150,15 @@ async fn begin(
     timeout: Duration,
 ) -> Result<(Answers<wire::ScanTableResponse>, ReadHeader, Vec<Row>)> {
     let required = Required::by(request.consistency.as_ref());
+    let reverse = request.reverse;
     let began = async {
         let mut answers = transport.scan_table(&to, request, timeout).await?;
         let ended = || Err(Error::broken(Effect::None, "the stream ended before its header"));
         let mut first = answers.next().await.unwrap_or_else(ended)?;
+        if reverse && !first.reversed {
+            let why = "this node can't scan in reverse; upgrade it to version 0.9.0";
+            return Err(Error::of(ErrorKind::Unsupported, why));
+        }
         required.check(first.header.as_mut())?;
         Ok((answers, present(first.header, "header")?, Row::all_from_wire(first.rows)?))
     };

@@ -1,12 +1,14 @@
 //! Changes to rows, and their conditions.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_proto::v1 as wire;
 
-use super::Table;
+use super::{Table, expiry::ttl_ms};
 use crate::{
     append::{AppendOptions, AppendPart, Appended},
-    batch::{Batch, BatchBuilder, Record},
+    batch::{Batch, BatchBuilder, Record, RecordDetails},
     errors::{Error, Result},
     session::Session,
 };
@@ -18,6 +20,11 @@ pub enum Expect {
     Offset(u64),
     /// The key has no row.
     Absent,
+}
+
+impl Expect {
+    /// The key has a row, whichever it is. This needs version 0.9.0 on all nodes.
+    pub const PRESENT: Self = Self::Offset(u64::MAX);
 }
 
 /// From the offset of a row that may not exist.
@@ -47,6 +54,10 @@ pub struct Write {
     batch: Option<Batch>,
     keys: Vec<wire::KeyCondition>,
     options: AppendOptions,
+    /// For the puts that follow.
+    ttl_ms: Option<u64>,
+    /// No put has used `ttl_ms` yet.
+    awaits_put: bool,
 }
 
 #[derive(Debug)]
@@ -113,7 +124,15 @@ impl Table {
 impl Write {
     fn to(target: Target) -> Self {
         let (records, options) = (Ok(BatchBuilder::new()), AppendOptions::default());
-        Self { target, records, batch: None, keys: Vec::new(), options }
+        Self {
+            target,
+            records,
+            batch: None,
+            keys: Vec::new(),
+            options,
+            ttl_ms: None,
+            awaits_put: false,
+        }
     }
 
     /// Sets the value of a key.
@@ -122,8 +141,34 @@ impl Write {
     }
 
     /// Makes a record the row of its key.
-    pub fn put_record(self, record: Record) -> Self {
-        self.push(|records| records.push(record))
+    pub fn put_record(mut self, record: Record) -> Self {
+        self.awaits_put = false;
+        let details = RecordDetails { ttl_ms: self.ttl_ms, ..RecordDetails::default() };
+        self.push(|records| records.push_detailed(record, &details))
+    }
+
+    /// Sets the value of a key that expires after `ttl`: see [`Table::put_with_ttl`].
+    pub fn put_with_ttl(
+        self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        ttl: Duration,
+    ) -> Self {
+        let ttl_ms = self.ttl_ms;
+        Self { ttl_ms, ..self.ttl(ttl).put(key, value) }
+    }
+
+    /// Sets the time to live of the puts that are added after this call. At least one must follow.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        match ttl_ms(ttl) {
+            Ok(ms) => Self { ttl_ms: Some(ms), awaits_put: true, ..self },
+            Err(error) => self.push(|_| Err(error)),
+        }
+    }
+
+    /// Like [`Self::ttl`], for rows that stay although their table has a default time to live.
+    pub fn never_expire(self) -> Self {
+        Self { ttl_ms: Some(0), awaits_put: true, ..self }
     }
 
     /// Deletes the row of a key.
@@ -170,6 +215,11 @@ impl Write {
         self.expect(key, Expect::Absent)
     }
 
+    /// Short for [`Self::expect`] with [`Expect::PRESENT`].
+    pub fn if_present(self, key: impl Into<Bytes>) -> Self {
+        self.expect(key, Expect::PRESENT)
+    }
+
     /// Sets conditions on the log as a whole, or a producer id of your own.
     pub fn options(mut self, options: AppendOptions) -> Self {
         self.options = options;
@@ -199,8 +249,16 @@ impl Write {
 
     /// The part, and the session that has to see its result.
     pub(super) fn into_part(self) -> Result<(Option<Session>, wire::AppendPart)> {
-        let Self { target, records, batch, keys, options } = self;
+        let Self { target, records, batch, keys, options, awaits_put, .. } = self;
+        if awaits_put {
+            return Err(Error::invalid(
+                "no put follows the time to live; set it before the puts that it is for",
+            ));
+        }
         let batch = match (records?, batch) {
+            (records, None) if records.is_empty() && !keys.is_empty() => {
+                Batch::encoded(Bytes::new(), 0)
+            }
             (records, None) => records.build()?,
             (records, Some(batch)) if records.is_empty() => batch,
             _ => return Err(Error::invalid("a write with a batch can't have other records")),
@@ -211,7 +269,8 @@ impl Write {
             Target::Table(table) => {
                 conditions.table = true;
                 conditions.incarnation = conditions.incarnation.or(table.incarnation);
-                (table.session, batch.into_part(&table.name, conditions))
+                let session = table.session.filter(|_| batch.record_count() > 0);
+                (session, batch.into_part(&table.name, conditions))
             }
         })
     }

@@ -48,10 +48,11 @@ impl Writers {
         self.0.lock().expect("nothing panics while holding it")
     }
 
-    /// Gives `part` a producer, unless it has one. Without `reuse`, the id is a new one.
+    /// Gives `part` a producer, unless it has one or has no records.
+    /// Without `reuse`, the id is a new one.
     pub(super) fn lease(&self, part: &mut wire::AppendPart, reuse: bool) -> Option<Lease<'_>> {
         let conditions = part.conditions.get_or_insert_default();
-        if conditions.producer.is_some() {
+        if conditions.producer.is_some() || part.batch.is_empty() {
             return None;
         }
         let now = Moment::now();

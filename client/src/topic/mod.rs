@@ -44,6 +44,7 @@ mod logs;
 mod missing;
 mod partitioner;
 mod permission;
+mod prefix;
 pub mod settings;
 
 pub use configure::{Change, Edit, Operation};
@@ -56,6 +57,7 @@ pub use keys::{Held, KeyChange, Lookup, Search, Searched};
 pub use lag::{GroupLag, Lag, PartitionLag};
 pub use list::{Listed, Listing};
 pub use partitioner::partition_for;
+pub use prefix::PrefixDeletion;
 pub use quorate_proto::topics::{MAX_PARTITIONS, log_name};
 pub use settings::Settings;
 

@@ -260,6 +260,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "set_table_limits"))
     }
 
+    /// `LogService.DeleteRows`.
+    async fn delete_rows(
+        &self,
+        to: &Endpoint,
+        request: wire::DeleteRowsRequest,
+        timeout: Duration,
+    ) -> Result<wire::DeleteRowsResponse> {
+        Err(unsupported(to, "delete_rows"))
+    }
+
     /// `LogService.SetAttributes`.
     async fn set_attributes(
         &self,
@@ -575,6 +585,7 @@ macro_rules! unary_rpcs {
             set_read_level(log_service, wire::SetReadLevelRequest) -> wire::SetReadLevelResponse, write: true;
             set_retention(log_service, wire::SetRetentionRequest) -> wire::SetRetentionResponse, write: true;
             set_table_limits(log_service, wire::SetTableLimitsRequest) -> wire::SetTableLimitsResponse, write: true;
+            delete_rows(log_service, wire::DeleteRowsRequest) -> wire::DeleteRowsResponse, write: true;
             set_attributes(log_service, wire::SetAttributesRequest) -> wire::SetAttributesResponse, write: true;
             end_producer(log_service, wire::EndProducerRequest) -> wire::EndProducerResponse, write: true;
             append(log_service, wire::AppendRequest) -> wire::AppendResponse, write: true;

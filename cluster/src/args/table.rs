@@ -11,6 +11,7 @@ use quorate_kit::{
     consistency::{Consistency, parse_consistency},
     exit::Failure,
     output::{records::Show, units},
+    ttl::Ttl,
 };
 
 use super::append::Acknowledge;
@@ -20,6 +21,7 @@ Examples:
   quorate put users ada '{\"mail\":\"ada@example.org\"}'
   quorate put users ada '{\"mail\":\"ada@example.net\"}' --if-offset 41
   quorate put owners printer ada --if-absent --header reason=repair
+  quorate put sessions 7f3a ada --ttl 30m
   quorate put photos ada < ada.jpg
 
 The log must be a table (quorate log create --table). The offset of a row is its version: put prints \
@@ -31,10 +33,15 @@ const DELETE_KEY_HELP: &str = "\
 Examples:
   quorate delete-key users ada
   quorate delete-key owners printer --if-offset 41
+  quorate delete-key sessions --prefix tenant-7/
 
 It appends a record that removes the key's row, and succeeds even if there is none. The key's \
-earlier records stay in the log until they are trimmed. Conditions work as for quorate put. In a \
-topic, it deletes the key from every partition that has it.";
+earlier records stay in the log until they are trimmed. Conditions work as for quorate put.
+
+With the permission read, it also reports whether there was a row. --prefix needs that permission. \
+It deletes up to 1000 keys in each atomic step; if it is interrupted, run it again.
+
+In a topic, it deletes a key from every partition that has it.";
 
 const GET_HELP: &str = "\
 Examples:
@@ -43,6 +50,7 @@ Examples:
   quorate get users ada --consistency bounded:500ms --header
   quorate get photos ada --format raw > ada.jpg
   quorate get users --key-hex 00ff
+  quorate get users ada --history
 
 All rows come from one state of the table, and are printed in the order of the keys. If a key has \
 no row, the other rows are still printed, and the exit code is 6. On a terminal, a value with \
@@ -56,6 +64,7 @@ Examples:
   quorate scan users
   quorate scan users --prefix a --limit 10
   quorate scan users --from ada --to grace
+  quorate scan users --keys-only --reverse --limit 1
   quorate scan users --prefix a --follow
   quorate scan users --output json | quorate append copy --format json
 
@@ -70,6 +79,9 @@ scanned again and only the differences are printed; a deletion among them may ha
 #[derive(Debug, Args)]
 #[command(after_help = PUT_HELP)]
 pub struct PutArgs {
+    /// The row expires after this time, such as 30m, or never [default: the table's --default-ttl]
+    #[arg(long, value_name = "TIME", value_parser = Ttl::parse)]
+    pub ttl: Option<Ttl>,
     /// The key, and the conditions.
     #[command(flatten)]
     pub change: ChangeArgs,
@@ -82,6 +94,12 @@ pub struct PutArgs {
 #[derive(Debug, Args)]
 #[command(after_help = DELETE_KEY_HELP)]
 pub struct DeleteKeyArgs {
+    /// Delete all keys that start with KEY
+    #[arg(long, conflicts_with_all = ["if_offset", "if_absent", "if_present", "headers"])]
+    pub prefix: bool,
+    /// Don't ask before an empty prefix deletes all rows
+    #[arg(long, requires = "prefix")]
+    pub yes: bool,
     /// The key, and the conditions.
     #[command(flatten)]
     pub change: ChangeArgs,
@@ -104,6 +122,9 @@ pub struct ChangeArgs {
     /// Only if the key has no row
     #[arg(long)]
     pub if_absent: bool,
+    /// Only if the key has a row
+    #[arg(long, conflicts_with_all = ["if_offset", "if_absent"])]
+    pub if_present: bool,
     /// Add this header to the record; can be repeated
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     pub headers: Vec<(String, Bytes)>,
@@ -131,6 +152,9 @@ pub struct GetArgs {
     /// The keys: at most 1000
     #[arg(value_name = "KEY", required = true)]
     pub keys: Vec<OsString>,
+    /// Print all values and deletions of the keys that the log still has, oldest first, in the format full
+    #[arg(long)]
+    pub history: bool,
     /// Use only this partition of a topic, instead of searching all for the key
     #[arg(long, value_name = "N")]
     pub partition: Option<u32>,
@@ -166,6 +190,12 @@ pub struct ScanArgs {
     /// After the rows, print each change as it arrives
     #[arg(long, conflicts_with_all = ["from", "to"])]
     pub follow: bool,
+    /// Print only the keys, escaped as in the format full. Nodes don't send the values
+    #[arg(long, conflicts_with_all = ["follow", "format"])]
+    pub keys_only: bool,
+    /// Print the same range from its last key to its first
+    #[arg(long, conflicts_with = "follow")]
+    pub reverse: bool,
     /// How the keys are written.
     #[command(flatten)]
     pub key_form: KeyForm,

@@ -275,7 +275,8 @@ fn rows_and_key_conditions_need_the_permission_to_read() {
     ok(&cluster, "put t ada 1");
     let reads = ["get t ada", "scan t", "scan t --follow --limit 1"];
     let writes = ["put t bob 2", "delete-key t bob"];
-    let conditional = ["put t eve 3 --if-absent", "delete-key t ada --if-offset 0"];
+    let conditional =
+        ["put t eve 3 --if-absent", "delete-key t ada --if-offset 0", "delete-key t --prefix b"];
     let limits = ["log table-limits t --max-table-bytes 1MiB"];
     for (name, rule, allowed) in [
         ("reader", "read:t", reads.to_vec()),
@@ -297,4 +298,70 @@ fn rows_and_key_conditions_need_the_permission_to_read() {
         }
     }
     assert_eq!(ok(&cluster, "scan t --format value"), "3\n");
+}
+
+#[test]
+fn an_expired_key_is_a_deletion_for_a_follower() {
+    let cluster = Cluster::of(1);
+    for line in
+        ["log create t --table --default-ttl 1h", "put t default 1", "put t kept 2 --ttl never"]
+    {
+        ok(&cluster, line);
+    }
+    let limits = ok(&cluster, "log table-limits t --max-table-bytes 1MiB");
+    assert!(limits.ends_with("rows expire after 1h 00m\n"), "{limits}");
+    let mut child =
+        Guard(cluster.command(&words("scan t --follow")).spawn().expect("quorate runs"));
+    let mut lines = BufReader::new(child.0.stdout.take().expect("a pipe")).lines();
+    let mut next = || without_time(&lines.next().expect("a row").expect("text")).remove(0);
+    assert_eq!([next(), next()], ["0 default 1", "1 kept 2"]);
+    ok(&cluster, "put t own 3 --ttl 100ms");
+    cluster.wait("expiry", |cluster| cluster.next_offset("t") == 4);
+    ok(&cluster, "log table-limits t --default-ttl 1ms --yes");
+    cluster.wait("expiry by the default", |cluster| cluster.next_offset("t") == 5);
+    assert_eq!([next(), next(), next()], ["2 own 3", "3 own  deleted", "4 default  deleted"]);
+    assert!(!ok(&cluster, "log table-limits t --unset default-ttl").contains("expire"));
+}
+
+#[test]
+fn many_rows_are_sized_scanned_in_reverse_and_deleted_by_prefix() {
+    let cluster = with_table();
+    let keys: Vec<String> = (0..2500).map(|n| format!("a/{n:04}")).chain(["b".into()]).collect();
+    let input: String = keys.iter().map(|key| format!("{key}={}\n", "v".repeat(1000))).collect();
+    cluster.quorate_with(&words("append t --key-separator ="), input.as_bytes());
+    ok(&cluster, "log trim t --before 2501");
+    assert!(ok(&cluster, "log list").contains("2.41 MiB"));
+    assert!(ok(&cluster, "scan t --keys-only --reverse").lines().eq(keys.iter().rev()));
+    assert_eq!(ok(&cluster, "scan t --keys-only --reverse --prefix a --limit 1"), "a/2499\n");
+    assert!(cluster.fails(&["delete-key", "t", "--prefix", ""], 1).contains("--yes"));
+    assert_eq!(cluster.json(&words("delete-key t --prefix a/"))["deleted"], 2500);
+    assert_eq!(ok(&cluster, "scan t --keys-only"), "b\n");
+}
+
+#[test]
+fn a_deletion_says_whether_there_was_a_row_and_the_history_shows_it() {
+    let cluster = with_table();
+    for line in ["put t bob 0", "put t ada 1", "put t ada 2 --if-present"] {
+        ok(&cluster, line);
+    }
+    assert_eq!(cluster.json(&words("delete-key t ada"))["had_row"], true);
+    assert_eq!(cluster.json(&words("delete-key t cy"))["had_row"], false);
+    assert_eq!(error(&cluster, "put t ada 3 --if-present")["kind"], "KEY_MISMATCH");
+    ok(&cluster, "log trim t --before 1");
+    let history = without_time(&ok(&cluster, "get t ada bob --history"));
+    assert_eq!(history, ["0 bob 0", "1 ada 1", "2 ada 2", "3 ada  deleted"]);
+    cluster.fails(&words("get t eve --history"), 6);
+}
+
+#[test]
+fn notices_say_that_rows_outlive_their_records() {
+    let cluster = Cluster::of(1);
+    let said = |line| text(&cluster.quorate(&words(line)).stderr);
+    assert!(said("log create t --table").contains("keeps every old value"));
+    assert!(said("log create u --table --max-age 1s").contains("rows stay"));
+    assert!(said("log retention t --max-age 1h").contains("rows stay"));
+    for line in ["put t ada 1", "put t bob 2", "log trim t --before 1"] {
+        ok(&cluster, line);
+    }
+    assert!(said("consume t --cursor c --limit 1").contains("quorate scan"));
 }

@@ -98,7 +98,7 @@ pub enum Workload {
     Copies,
     /// A session in each of 16 groups, and a few clients of most other kinds.
     Groups,
-    /// Puts, deletions and compare-and-set on a table, with gets, scans, followers and trims.
+    /// Puts, deletions and compare-and-set on a table, with gets, scans, followers, trims and expiry.
     Table,
     /// Atomic appends, a worker, retention, trims and deletions, which a restore has to reproduce.
     Archive,
@@ -169,7 +169,14 @@ impl Workload {
             Self::Table => {
                 let table_readers = (writers / 4).max(1);
                 let table_writers = writers.saturating_sub(table_readers).max(2);
-                Mix { table_writers, table_readers, table_followers: 2, max_records: 3, ..none }
+                Mix {
+                    table_writers,
+                    table_readers,
+                    table_followers: 2,
+                    expiry: true,
+                    max_records: 3,
+                    ..none
+                }
             }
             Self::Archive => return None,
             Self::Groups => return Some(super::groups::mix(rate)),

@@ -49,6 +49,8 @@ pub struct Mix {
     pub table_writers: usize,
     pub table_readers: usize,
     pub table_followers: usize,
+    /// There is a second table, whose keys expire. It needs `table_sdk`.
+    pub expiry: bool,
     /// The followers' client, for a cluster that needs credentials.
     pub table_sdk: Option<quorate_client::Client>,
     /// Some clocks of nodes run fast, so that leases end early.
@@ -95,6 +97,7 @@ impl Default for Mix {
             table_writers: 0,
             table_readers: 0,
             table_followers: 0,
+            expiry: false,
             table_sdk: None,
             fast_clocks: false,
             wrong_clocks: false,
@@ -127,6 +130,7 @@ impl Mix {
             table_writers: self.table_writers + other.table_writers,
             table_readers: self.table_readers + other.table_readers,
             table_followers: self.table_followers + other.table_followers,
+            expiry: self.expiry || other.expiry,
             expect_one_in: if self.plain > 0 { self.expect_one_in } else { other.expect_one_in },
             session_logs: [self.session_logs, other.session_logs].concat(),
             jobs: [self.jobs, other.jobs].concat(),

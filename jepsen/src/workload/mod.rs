@@ -19,6 +19,7 @@
 
 mod application;
 pub mod archive;
+mod expiry;
 pub mod groups;
 mod kafka;
 pub mod kinds;
@@ -225,6 +226,13 @@ impl DirectLoad {
                 mix.table_sdk.clone().map_or_else(|| sdk.build(), Ok)?.with_timeout(mix.deadline);
             clients.spawn(client("table-follower", number).follow_keys(sdk));
         }
+        if mix.expiry
+            && let Some(sdk) = &mix.table_sdk
+        {
+            clients.spawn(
+                client("expiring-writer", 0).put_expiring_keys(sdk.with_timeout(mix.deadline)),
+            );
+        }
         let mut last_scanner = None;
         if mix.has_table() {
             clients.spawn(client("table-trimmer", 0).trim_table());
@@ -288,6 +296,11 @@ impl DirectLoad {
         self.through_sdk.ended().await?;
         if let Some((scanner, nodes)) = self.last_scanner {
             scanner.scan_everywhere(nodes).await?;
+        }
+        if self.mix.expiry
+            && let Some(sdk) = &self.mix.table_sdk
+        {
+            expiry::check(sdk, !self.mix.wrong_clocks && !self.mix.fast_clocks).await?;
         }
         if self.limited {
             limited::keep_the_rest(&self.direct).await?;

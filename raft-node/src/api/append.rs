@@ -25,17 +25,30 @@ use super::{
 };
 use crate::runtime;
 
-/// Checks one part of an append, in one pass over the batch (count and CRC32C) and without a copy.
-pub(super) async fn part(
+/// Checks the only part of an append.
+pub(super) fn part(
     context: &Context,
     wire: WirePart,
+) -> impl Future<Output = Result<(GroupId, AppendPart), ApiError>> {
+    any_part(context, wire, false)
+}
+
+/// Checks one part of an append, in one pass over the batch (count and CRC32C) and without a copy.
+async fn any_part(
+    context: &Context,
+    wire: WirePart,
+    is_guard: bool,
 ) -> Result<(GroupId, AppendPart), ApiError> {
     let (log, group) = context.locate(&wire.log)?;
     let conditions = wire.conditions.unwrap_or_default();
     let (producer, counting) = conditions.producer.map(producer).transpose()?.unzip();
     let counting = counting.flatten();
-    let (batch, level) = batch_of(wire.batch, wire.batch_crc32c, wire.records)?;
+    let (batch, level) = match is_guard {
+        true => (Batch::empty(), FormatLevel::FIRST),
+        false => batch_of(wire.batch, wire.batch_crc32c, wire.records)?,
+    };
     let (level, what) = match level {
+        FormatLevel::SAFEGUARDS => (level, "a time to live"),
         _ if counting.is_some() => (FormatLevel::KAFKA, "a producer that counts records"),
         FormatLevel::KAFKA => (level, "a record with a timestamp or a null value"),
         _ => (level, "a record that deletes its key"),
@@ -45,9 +58,6 @@ pub(super) async fn part(
         Box::pin(levels::needs(context, group, level, what)).await?;
     }
     let keys = tables::conditions(conditions.table, conditions.keys)?;
-    if keys.is_some() {
-        Box::pin(tables::needs_level(context, group)).await?;
-    }
     let part = AppendPart {
         log,
         expected_offset: conditions.expected_offset.map(Offset),
@@ -58,6 +68,9 @@ pub(super) async fn part(
         keys,
         batch,
     };
+    if part.keys.is_some() {
+        Box::pin(tables::needs_level_of(context, group, &part)).await?;
+    }
     if planted::is("key_condition_outside_apply") {
         tables::conditions_by_leader(context, group, &part)?;
     }
@@ -224,8 +237,10 @@ pub(super) async fn append_multi(
     let mut parts: Vec<AppendPart> = Vec::with_capacity(request.parts.len());
     let mut home: Option<(LogName, GroupId)> = None;
     let mut bytes = 0;
+    let has_records = !request.parts.iter().all(tables::is_guard);
     for wire in request.parts {
-        let (group, part) = part(context, wire).await?;
+        let is_guard = has_records && tables::is_guard(&wire);
+        let (group, part) = any_part(context, wire, is_guard).await?;
         match &home {
             Some((name, first)) if *first != group => {
                 return Err(ApiError::cross_group(

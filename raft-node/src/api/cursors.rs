@@ -130,7 +130,8 @@ pub(super) async fn acks(
         if wire.untried_from.is_some() {
             return Err(ApiError::invalid("`untried_from` can't be combined with an append"));
         }
-        let target = parts.iter().find(|part| part.log.as_str() == wire.dead_letter_log);
+        let target =
+            parts.iter().find(|part| !part.is_guard() && part.log.as_str() == wire.dead_letter_log);
         if target.is_none() && !wire.dead_letter_log.is_empty() {
             return Err(ApiError::invalid("`dead_letter_log` names no part of this append"));
         }

@@ -1,7 +1,9 @@
 //! Which commands a leader accepts while disks are full.
 
 use quorate_proto::v1::ErrorKind;
-use quorate_state_machine::{batch::only_deletes, command::Command, types::LogName};
+use quorate_state_machine::{
+    batch::only_deletes, command::Command, limits::REMOVAL_KEY_BYTES, types::LogName,
+};
 
 use super::errors::ApiError;
 use crate::{raft::group::Group, write::admission::DiskAdmission};
@@ -24,7 +26,7 @@ pub(super) fn check(
             return Err(full.into());
         }
     }
-    if disk.admit_deletions(group, command.encoded_len() as u64) {
+    if disk.admit_deletions(group, deletion_bytes(command) as u64) {
         return Ok(());
     }
     let message = format!(
@@ -38,7 +40,7 @@ pub(super) fn check(
 /// free space.
 fn needs_disk_space(command: &Command) -> bool {
     match command {
-        Command::Append(_) => true,
+        Command::Append(_) | Command::DeleteRows(_) => true,
         Command::Step { parts, .. } => !parts.is_empty(),
         Command::CopyLogs(copy) => copy.logs.iter().any(|log| !log.batches.is_empty()),
         Command::MirrorLogs(mirror) => mirror.logs.iter().any(|log| !log.batches.is_empty()),
@@ -60,7 +62,17 @@ fn deletes_from(command: &Command) -> Option<Vec<&LogName>> {
             });
             names.collect()
         }
+        Command::DeleteRows(delete) => Some(vec![&delete.name]),
         Command::As { command, .. } => deletes_from(command),
         _ => None,
+    }
+}
+
+/// About how many bytes the deletions of a command can have.
+fn deletion_bytes(command: &Command) -> usize {
+    match command {
+        Command::DeleteRows(_) => REMOVAL_KEY_BYTES,
+        Command::As { command, .. } => deletion_bytes(command),
+        _ => command.encoded_len(),
     }
 }

@@ -71,8 +71,8 @@ pub(super) async fn create(
         retention::needs_level(context, group, retention).await?;
     }
     let table = request.table.map(tables::limits_of).transpose()?;
-    if table.is_some() {
-        tables::needs_level(context, group).await?;
+    if let Some(limits) = table {
+        tables::needs_level(context, group, limits).await?;
     }
     let attributes = request.attributes.filter(|attributes| !attributes.entries.is_empty());
     let attributes = attributes.map(attributes::from_wire).transpose()?;

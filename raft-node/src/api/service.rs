@@ -45,6 +45,7 @@ impl LogService for Logs {
         set_read_level(SetReadLevelRequest) -> SetReadLevelResponse = logs::set_read_level;
         set_retention(SetRetentionRequest) -> SetRetentionResponse = retention::set;
         set_table_limits(SetTableLimitsRequest) -> SetTableLimitsResponse = tables::set_limits;
+        delete_rows(DeleteRowsRequest) -> DeleteRowsResponse = tables::delete_rows;
         set_attributes(SetAttributesRequest) -> SetAttributesResponse = attributes::set;
         end_producer(EndProducerRequest) -> EndProducerResponse = logs::end_producer;
         append(AppendRequest) -> AppendResponse = append::append;
@@ -251,10 +252,24 @@ impl Needs for wire::ListLogsRequest {
     }
 }
 
+/// The answer reveals keys. Without a log it is refused as malformed by its handler, which is how a
+/// copier finds out that this release knows expiry.
+impl Needs for wire::DeleteRowsRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        if !self.log.is_empty() {
+            needs.extend(
+                [Action::Append, Action::Read].map(|action| (action, Some(self.log.as_str()))),
+            );
+        }
+    }
+}
+
 /// A key condition tells whether the key has a row.
 impl Needs for wire::AppendPart {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
-        needs.push((Action::Append, Some(self.log.as_str())));
+        if !tables::is_guard(self) {
+            needs.push((Action::Append, Some(self.log.as_str())));
+        }
         if self.conditions.as_ref().is_some_and(|conditions| !conditions.keys.is_empty()) {
             needs.push((Action::Read, Some(self.log.as_str())));
         }

@@ -1,26 +1,56 @@
-//! Tables on the wire, and the call that changes their limits. Their reads are in `read`.
+//! Tables on the wire, and the calls that change their limits and delete rows. Their reads are in `read`.
 
 use std::collections::BTreeSet;
 
 use prost::Message;
 use quorate_proto::v1 as wire;
 use quorate_state_machine::{
-    command::{AppendPart, SetTableLimits},
+    command::{AppendPart, DeleteRows, SetTableLimits},
     level::FormatLevel,
     limits,
-    table::{KeyCondition, Limits, Row, Table},
-    types::{GroupId, Incarnation, Offset, TimestampMs},
+    table::{ANY_ROW, KeyCondition, Limits, Row, Table},
+    types::{GroupId, Incarnation, Offset, TimestampMs, WriterEpoch},
 };
 
 use super::{
     access::Caller,
+    append::Acknowledge,
     context::{Context, Deadline},
+    copies,
     errors::ApiError,
     levels, logs,
 };
 
-pub(super) async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> {
-    levels::needs(context, group, FormatLevel::TABLES, "a table").await
+/// Checks that the group can have a table with these limits.
+pub(super) async fn needs_level(
+    context: &Context,
+    group: GroupId,
+    limits: Limits,
+) -> Result<(), ApiError> {
+    let what = if limits.default_ttl_ms.is_some() { "a time to live" } else { "a table" };
+    levels::needs(context, group, limits.level(), what).await
+}
+
+/// Checks that the group can apply the key conditions of a part.
+pub(super) async fn needs_level_of(
+    context: &Context,
+    group: GroupId,
+    part: &AppendPart,
+) -> Result<(), ApiError> {
+    let what = if part.is_guard() {
+        "a part without records"
+    } else if part.keys.iter().flatten().any(|condition| condition.offset == Some(ANY_ROW)) {
+        "the condition that a key has a row"
+    } else {
+        return needs_level(context, group, Limits::default()).await;
+    };
+    levels::needs(context, group, FormatLevel::SAFEGUARDS, what).await
+}
+
+/// Whether a part has only conditions.
+pub(super) fn is_guard(part: &wire::AppendPart) -> bool {
+    let has_conditions = part.conditions.as_ref().is_some_and(|all| !all.keys.is_empty());
+    has_conditions && part.batch.is_empty() && part.records.is_empty()
 }
 
 pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {
@@ -28,14 +58,20 @@ pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {
         return Err(ApiError::invalid("a table's max_bytes can't be 0; leave it out for no limit"));
     }
     let keep_deletions_ms = wire.keep_deletions_ms.unwrap_or(Limits::default().keep_deletions_ms);
-    Ok(Limits { max_bytes: wire.max_bytes, keep_deletions_ms })
+    let default_ttl_ms = wire.default_ttl_ms.filter(|ms| *ms > 0);
+    Ok(Limits { max_bytes: wire.max_bytes, keep_deletions_ms, default_ttl_ms })
 }
 
 pub(super) fn info(table: &Table) -> wire::TableInfo {
     let Table { keys, bytes, incomplete, limits, .. } = *table;
     let (max_bytes, keep_deletions_ms) = (limits.max_bytes, Some(limits.keep_deletions_ms));
-    let limits = Some(wire::TableLimits { max_bytes, keep_deletions_ms, ..Default::default() });
-    wire::TableInfo { keys, bytes, limits, incomplete }
+    let limits = Some(wire::TableLimits {
+        max_bytes,
+        keep_deletions_ms,
+        default_ttl_ms: limits.default_ttl_ms,
+        ..Default::default()
+    });
+    wire::TableInfo { keys, bytes, limits, incomplete, keys_with_ttl: table.expiry.keys_with_ttl }
 }
 
 pub(super) fn wire_row(row: Row) -> Result<wire::Row, ApiError> {
@@ -102,11 +138,47 @@ pub(super) async fn set_limits(
     deadline: Deadline,
 ) -> Result<wire::SetTableLimitsResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let limits = limits_of(request.limits.unwrap_or_default())?;
-    needs_level(context, group).await?;
+    let limits = request.limits.unwrap_or_default();
+    // In this command, 0 differs from none.
+    let limits = Limits { default_ttl_ms: limits.default_ttl_ms, ..limits_of(limits)? };
+    needs_level(context, group, limits).await?;
     let command =
         SetTableLimits { name, limits, incarnation: request.incarnation.map(Incarnation) };
     let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(wire::SetTableLimitsResponse { position, stamp, log: Some(logs::info(group, &log)) })
+}
+
+pub(super) async fn delete_rows(
+    context: &Context,
+    caller: Caller,
+    request: wire::DeleteRowsRequest,
+    deadline: Deadline,
+) -> Result<wire::DeleteRowsResponse, ApiError> {
+    let (name, group) = context.locate(&request.log)?;
+    let acknowledge = Acknowledge { ack: copies::level(request.ack)?, receipt: false };
+    limits::check_table_key(&request.prefix)?;
+    // The successor of a key is one byte longer.
+    limits::check_table_key(request.from_key.get(1..).unwrap_or_default())?;
+    levels::needs(context, group, FormatLevel::SAFEGUARDS, "deletion by prefix").await?;
+    let command = DeleteRows {
+        name,
+        prefix: request.prefix,
+        from_key: request.from_key,
+        before: request.before_offset.map(Offset),
+        incarnation: request.incarnation.map(Incarnation),
+        writer_epoch: request.writer_epoch.map(WriterEpoch),
+    };
+    let (outcome, removed) = context.execute(group, caller.asks(command), deadline).await?;
+    acknowledge.reached(context, group, &outcome, deadline).await?;
+    let deletions = removed.deletions;
+    let (position, stamp) = context.receipt(group, &outcome, deletions.incarnation);
+    Ok(wire::DeleteRowsResponse {
+        deleted: deletions.records(),
+        next_key: removed.next_key,
+        next_offset: deletions.next_offset.0,
+        incarnation: deletions.shown.unwrap_or(deletions.incarnation).0,
+        position,
+        stamp,
+    })
 }

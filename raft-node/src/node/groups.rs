@@ -48,7 +48,7 @@ use crate::{
     repair::{Repair, findings::Subject},
     replicas::{FIRST, Replica},
     runtime::{self, Consensus, Edge},
-    write::{proposer::Proposer, retention, splits::Finisher},
+    write::{expiry::Expirer, proposer::Proposer, retention, splits::Finisher},
 };
 
 /// How long a group that stops tries to hand its leadership over.
@@ -341,6 +341,14 @@ impl<L: RaftLog + LogSize> Groups<L> {
             clock.clone(),
             metrics.clone(),
         );
+        let expirer = Expirer {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            disk: context.disk.clone(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+        };
         let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());
         let splits = Finisher {
             group: group.clone(),
@@ -356,6 +364,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
             runtime::spawn(splits.run()),
             runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
             edge.spawn(retention),
+            edge.spawn(expirer.run()),
             runtime::spawn(levels),
             runtime::spawn(access::copy_to(context.clone(), group.clone(), proposer.clone())),
         ]);

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_state_machine::types::GroupId;
+use quorate_state_machine::{limits::MAX_TABLE_KEYS, table::Table, types::GroupId};
 
 use super::vitals::NodeVitals;
 use crate::{
@@ -56,6 +56,7 @@ impl Collect for NodeVitals {
         scrape.set(Name::ReadForwardLimit, &[], MAX_FORWARDED as u64);
         scrape.set(Name::ReadForwardOpen, &[], u64::from(forward.is_open()));
         cursors(&self.context, scrape);
+        tables(&self.context, scrape);
         exposures(&self.context, scrape);
         for one in self.monitor.links() {
             link(&one, scrape);
@@ -157,6 +158,32 @@ fn cursors(context: &Context, scrape: &mut Scrape) {
         }
         let age_ms = lag.oldest.map_or(0, |at| context.access.wall_ms().saturating_sub(at.0));
         scrape.set(Name::CursorLagAge, &[&group.id], Duration::from_millis(age_ms));
+    }
+}
+
+/// Tables that one scrape reads at most.
+const MAX_TABLES: usize = 10_000;
+
+/// By group, like the cursors.
+fn tables(context: &Context, scrape: &mut Scrape) {
+    let share_used = |table: &Table| {
+        let of_bytes = table.limits.max_bytes.map_or(0.0, |max| table.bytes as f64 / max as f64);
+        of_bytes.max(table.keys as f64 / MAX_TABLE_KEYS as f64)
+    };
+    let mut led = context.replicas.local_groups();
+    led.retain(|group| group.role() == Role::Leader);
+    for group in &led {
+        match group.view().and_then(|view| view.tables(MAX_TABLES / led.len())) {
+            Ok(tables) => {
+                let keys: u64 = tables.iter().map(|table| table.keys).sum();
+                let bytes: u64 = tables.iter().map(|table| table.bytes).sum();
+                let fullest = tables.iter().map(share_used).fold(0.0, f64::max);
+                scrape.set(Name::TableKeys, &[&group.id], keys);
+                scrape.set(Name::TableRows, &[&group.id], bytes);
+                scrape.set(Name::TableFullest, &[&group.id], fullest);
+            }
+            Err(error) => tracing::error!(group = group.id.0, %error, "can't measure the tables"),
+        }
     }
 }
 

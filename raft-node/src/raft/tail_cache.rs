@@ -159,25 +159,31 @@ impl TailCache {
                     deleted.iter().chain(changed).for_each(|log| inner.changed(*log));
                     deleted.iter().for_each(|log| inner.forget(*log));
                 }
-                match accepted {
+                let parts = match accepted {
                     Accepted::Appended(parts)
                     | Accepted::AccessSet(_, parts)
                     | Accepted::Copied(parts)
-                    | Accepted::Mirrored(Mirrored { batches: parts, .. }) => {
-                        for part in parts.iter().filter(|part| !part.deduplicated) {
-                            let (log, batch) =
-                                batches.next().expect("apply writes each appended part");
-                            assert_eq!(
-                                (log, batch.first_offset),
-                                (part.incarnation, part.first_offset),
-                                "apply writes batches in the order of its outcomes"
-                            );
-                            if limit_bytes > 0 {
-                                entry.batches.push((log, batch.first_offset));
-                            }
-                            inner.appended(log, batch, item.at, limit_bytes > 0);
-                        }
+                    | Accepted::Mirrored(Mirrored { batches: parts, .. }) => parts.as_slice(),
+                    Accepted::RowsRemoved(removed) => std::slice::from_ref(&removed.deletions),
+                    _ => &[],
+                };
+                for part in parts.iter().filter(|part| !part.deduplicated && part.records() > 0) {
+                    let (log, batch) = batches.next().expect("apply writes each appended part");
+                    assert_eq!(
+                        (log, batch.first_offset),
+                        (part.incarnation, part.first_offset),
+                        "apply writes batches in the order of its outcomes"
+                    );
+                    if limit_bytes > 0 {
+                        entry.batches.push((log, batch.first_offset));
                     }
+                    // All other batches are slices of the entry's payload.
+                    if matches!(accepted, Accepted::RowsRemoved(_)) {
+                        entry.bytes += batch.bytes.len();
+                    }
+                    inner.appended(log, batch, item.at, limit_bytes > 0);
+                }
+                match accepted {
                     Accepted::LinkChanged(_, renamed) => {
                         renamed.iter().for_each(|log| inner.changed(*log))
                     }
@@ -195,7 +201,7 @@ impl TailCache {
             if !entry.batches.is_empty() {
                 let payload = item.payload.as_ref().map_or(0, bytes::Bytes::len);
                 let each = size_of::<StoredBatch>() + size_of::<(Incarnation, Offset)>();
-                entry.bytes = payload + size_of::<Entry>() + entry.batches.len() * each;
+                entry.bytes += payload + size_of::<Entry>() + entry.batches.len() * each;
                 inner.bytes += entry.bytes;
                 inner.entries.push_back(entry);
             }

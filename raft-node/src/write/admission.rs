@@ -77,6 +77,7 @@ impl Admission {
 }
 
 /// Refuses appends while the disks of too many voters are nearly full. One per node.
+#[derive(Clone)]
 pub struct DiskAdmission {
     /// This node's disk.
     pub reserve: Arc<Reserve>,

@@ -59,7 +59,7 @@ type Due = (TimestampMs, LogName, Incarnation);
 /// How far the group's clock can have advanced. It follows the wall clock, but never runs much faster than
 /// time passes. If the wall clock is ahead, a log is not due although it seems to be, and would be proposed
 /// again and again.
-struct Pace {
+pub(super) struct Pace {
     term: Term,
     /// The group's clock when it moved last, as far as this node has seen.
     clock: TimestampMs,
@@ -69,12 +69,12 @@ struct Pace {
 }
 
 impl Pace {
-    fn new(term: Term, clock: TimestampMs, now: BootInstant) -> Self {
+    pub(super) fn new(term: Term, clock: TimestampMs, now: BootInstant) -> Self {
         Self { term, clock, since: now, moved: false }
     }
 
     /// The time up to which logs may be due.
-    fn until(
+    pub(super) fn until(
         &mut self,
         (term, clock): (Term, TimestampMs),
         now: BootInstant,

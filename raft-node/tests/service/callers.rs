@@ -64,6 +64,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("GetKeys", wire::GetKeysRequest { log: name(), ..Default::default() }),
         row("ScanTable", wire::ScanTableRequest { log: name(), ..Default::default() }),
         row("SetTableLimits", wire::SetTableLimitsRequest { name: name(), ..Default::default() }),
+        row("DeleteRows", wire::DeleteRowsRequest { log: name(), ..Default::default() }),
         row("Export", copy::ExportRequest { step: Some(Step::Open(open)) }),
         row("Copy", copy::CopyRequest { logs, mirror: None }),
         row("ChangeLink", copy::ChangeLinkRequest { link: link(), ..Default::default() }),

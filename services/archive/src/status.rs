@@ -81,7 +81,7 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
             logs = point.logs().len();
             let infos = point.logs().map(|log| &log.info);
             partial_topics = patterns::all_divided(&archive.manifest().patterns, infos);
-            bytes = point.logs().map(|log| log.info.stored_bytes).sum();
+            bytes = point.logs().map(|log| log.info.total_bytes()).sum();
         }
     }
     let manifest = archive.manifest();

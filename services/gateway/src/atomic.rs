@@ -8,7 +8,8 @@ use axum::{
     response::Response,
 };
 use quorate_client::{
-    Acknowledgement, AppendOptions, AppendPart, Client, ProducerId, table::Write,
+    Acknowledgement, AppendOptions, AppendPart, Client, ProducerId,
+    table::{Expect, Write},
 };
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
@@ -45,7 +46,7 @@ struct Request<'a> {
 struct Part<'a> {
     log: String,
     #[serde(borrow)]
-    records: &'a RawValue,
+    records: Option<&'a RawValue>,
     expected_offset: Option<u64>,
     writer_epoch: Option<u64>,
     incarnation: Option<Incarnation>,
@@ -65,7 +66,29 @@ struct KeyCondition {
     key_base64: Option<String>,
     /// Required, so that a forgotten offset does not mean `null`: the key must have no row.
     #[serde(deserialize_with = "Option::deserialize")]
-    offset: Option<u64>,
+    offset: Option<Version>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected an offset, null for no row, or \"any\"")]
+enum Version {
+    Offset(u64),
+    Named(Name),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Name {
+    Any,
+}
+
+impl<'a> Part<'a> {
+    /// The JSON of its records. `None`: it has only key conditions.
+    fn records(&self) -> Option<&'a str> {
+        let text = self.records.map_or("[]", RawValue::get);
+        let is_empty = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).eq(*b"[]");
+        (!is_empty || self.keys.is_empty()).then_some(text)
+    }
 }
 
 /// The parts of a request, and what is needed of them after they are sent.
@@ -125,7 +148,8 @@ fn parse(
 ) -> Result<Parsed, Problem> {
     let Request { parts, acknowledgements } = body::parse(body, "an atomic append")?;
     let logs = parts.iter().map(|part| part.log.clone()).collect();
-    let repeatable = key.is_some() || parts.iter().all(|part| part.producer.is_some());
+    let repeatable = key.is_some()
+        || parts.iter().all(|part| part.producer.is_some() || part.records().is_none());
     let write = |part: Part<'_>| -> Result<Write, Problem> {
         let options = AppendOptions {
             expected_offset: part.expected_offset,
@@ -133,13 +157,25 @@ fn parse(
             incarnation: part.incarnation.map(|incarnation| incarnation.0),
             producer: producer(&part, key).map_err(Problem::invalid)?,
         };
-        let batch = content.batch(body.slice_ref(part.records.get().as_bytes()))?;
-        if !part.table && part.keys.is_empty() {
-            return Ok(AppendPart { log: part.log, batch, options }.into());
+        if part.records.is_none() && part.keys.is_empty() {
+            return Err(Problem::invalid("it needs records, or conditions in keys"));
         }
-        let write = client.table(&part.log).write().batch(batch).options(options);
+        let mut write = client.table(&part.log).write();
+        if let Some(records) = part.records() {
+            let batch = content.batch(body.slice_ref(records.as_bytes()))?;
+            if !part.table && part.keys.is_empty() {
+                return Ok(AppendPart { log: part.log, batch, options }.into());
+            }
+            write = write.batch(batch);
+        }
+        let write = write.options(options);
         part.keys.into_iter().try_fold(write, |write, KeyCondition { key, key_base64, offset }| {
-            Ok(write.expect(json::key(key, key_base64)?, offset.into()))
+            let expect = match offset {
+                Some(Version::Offset(offset)) => Expect::Offset(offset),
+                Some(Version::Named(Name::Any)) => Expect::PRESENT,
+                None => Expect::Absent,
+            };
+            Ok(write.expect(json::key(key, key_base64)?, expect))
         })
     };
     let writes = (1..)

@@ -21,6 +21,8 @@ struct View<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     record_timestamp_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
@@ -68,25 +70,39 @@ pub fn each(
     for read in batch.detailed_records().take(limit) {
         let (ReadRecord { offset, timestamp_ms, record }, details) = read?;
         let Record { key, value, headers } = &record;
-        write(offset, &text((offset, timestamp_ms), key.as_deref(), value, headers, &details));
+        write(
+            offset,
+            &text((offset, timestamp_ms), key.as_deref(), Some(value), headers, &details),
+        );
     }
     Ok(())
 }
 
 /// A row looks like the record that set it.
 pub fn row(row: &Row) -> String {
-    text((row.offset, row.timestamp_ms), Some(&row.key), &row.value, &row.headers, &row.details())
+    text(
+        (row.offset, row.timestamp_ms),
+        Some(&row.key),
+        Some(&row.value),
+        &row.headers,
+        &row.details(),
+    )
+}
+
+/// The same without its value.
+pub fn row_key(row: &Row) -> String {
+    text((row.offset, row.timestamp_ms), Some(&row.key), None, &[], &row.details())
 }
 
 fn text(
     (offset, timestamp_ms): (u64, u64),
     key: Option<&[u8]>,
-    value: &[u8],
+    value: Option<&[u8]>,
     headers: &[(String, Bytes)],
     details: &RecordDetails,
 ) -> String {
     let (key, key_base64) = key.map(shown).unwrap_or_default();
-    let (value, value_base64) = if details.deleted { (None, None) } else { shown(value) };
+    let (value, value_base64) = value.filter(|_| !details.deleted).map(shown).unwrap_or_default();
     let headers = headers.iter().enumerate().map(|(at, (name, value))| {
         let (value, value_base64) = shown(value);
         HeaderView { name, value, value_base64, null_value: details.null_headers.contains(&at) }
@@ -95,6 +111,7 @@ fn text(
         offset,
         timestamp_ms,
         record_timestamp_ms: details.timestamp_ms,
+        ttl_ms: details.ttl_ms,
         key,
         key_base64,
         value,

@@ -81,6 +81,7 @@ const OPERATIONS: &[&[Operation]] = &[
     claims::OPERATIONS,
     table::row::OPERATIONS,
     table::rows::OPERATIONS,
+    table::prefix::OPERATIONS,
     table::changes::OPERATIONS,
 ];
 

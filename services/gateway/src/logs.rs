@@ -161,9 +161,15 @@ struct TableSettings {
     max_bytes: Option<Option<u64>>,
     #[serde(deserialize_with = "given")]
     keep_deletions_ms: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
+    default_ttl_ms: Option<Option<std::num::NonZeroU64>>,
 }
 
 impl TableSettings {
+    fn default_ttl(self) -> Option<Duration> {
+        self.default_ttl_ms.flatten().map(|ms| Duration::from_millis(ms.get()))
+    }
+
     /// These limits, and those of `base` for the fields that are left out.
     fn over(self, base: TableLimits) -> TableLimits {
         let time = |ms: Option<u64>| ms.map(Duration::from_millis);
@@ -175,16 +181,22 @@ impl TableSettings {
 
     /// Changes an existing table. `PUT` keeps its other limits too, so that a program can make sure that a
     /// table exists without removing what an operator has set.
-    async fn apply(self, client: &Client, log: LogInfo) -> Result<LogInfo, Problem> {
+    async fn apply(self, client: &Client, mut log: LogInfo) -> Result<LogInfo, Problem> {
         let Some(table) = &log.table else {
             let message = format!("log {:?} is not a table, and can't become one", log.name);
             return Err(Problem::invalid(message));
         };
-        if self.max_bytes.is_none() && self.keep_deletions_ms.is_none() {
-            return Ok(log);
+        if self.max_bytes.is_some() || self.keep_deletions_ms.is_some() {
+            let limits =
+                self.over(table.limits.as_ref().map(TableLimits::from).unwrap_or_default());
+            log = client.set_table_limits(&log.name, &limits, Some(log.incarnation)).await?;
         }
-        let limits = self.over(table.limits.as_ref().map(TableLimits::from).unwrap_or_default());
-        Ok(client.set_table_limits(&log.name, &limits, Some(log.incarnation)).await?)
+        if self.default_ttl_ms.is_some() {
+            log = client
+                .set_default_ttl(&log.name, self.default_ttl(), Some(log.incarnation))
+                .await?;
+        }
+        Ok(log)
     }
 }
 
@@ -293,7 +305,10 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
         Some(table) => {
             let limits = table.over(TableLimits::default());
             let options = TableOptions { if_absent: true, read_level, retention: policy, limits };
-            client.create_table(&call.log, &options).await?
+            match table.default_ttl() {
+                Some(ttl) => client.create_table_with_ttl(&call.log, &options, ttl).await?,
+                None => client.create_table(&call.log, &options).await?,
+            }
         }
         None => {
             let options = LogOptions { if_absent: true, read_level, retention: None };

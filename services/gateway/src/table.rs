@@ -6,6 +6,7 @@
 //! | `rows` | many keys, and scans |
 //! | `snapshot` | a scan of any size from one state, as events |
 //! | `partitions` | finding a key in a topic with several partitions |
+//! | `prefix` | deleting all keys with a prefix |
 //! | `changes` | all rows and then each change, as events |
 //!
 //! Keys are in the query and not in the path. A segment can't be empty, clients resolve `.` and `..` however
@@ -14,6 +15,7 @@
 pub mod changes;
 mod etag;
 mod partitions;
+pub mod prefix;
 pub mod row;
 pub mod rows;
 mod snapshot;

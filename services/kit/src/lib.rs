@@ -31,4 +31,5 @@ pub mod profile;
 pub mod sdk;
 pub mod shell;
 pub mod target;
+pub mod ttl;
 pub mod views;

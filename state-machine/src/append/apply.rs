@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::guard;
 use crate::{
     access::PrincipalName,
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -34,7 +35,7 @@ use crate::{
     },
     record_times, retention,
     table::{self, append::Changes},
-    types::{Incarnation, Offset, Sequence, TimestampMs},
+    types::{Incarnation, Offset, Sequence, TimestampMs, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -50,6 +51,8 @@ enum Verdict {
     },
     /// It was appended before.
     Repetition { log: LogMeta, original: Remembered },
+    /// It has no records. It is checked last, and only if the append is no repetition.
+    Guard,
     /// It may not be appended.
     Refused(Option<LogMeta>, Refused),
 }
@@ -78,7 +81,7 @@ pub(crate) fn apply<V: View>(
     // Appends are remembered log by log, but a multi-append is atomic. If only some of its parts
     // were appended before, they belonged to another append.
     if verdicts.iter().any(repeated)
-        && !verdicts.iter().all(repeated)
+        && verdicts.iter().any(|verdict| matches!(verdict, Verdict::New { .. }))
         && let Some(at) = verdicts.iter().position(repeated)
         && let (Verdict::Repetition { log, .. }, Some((_, got))) =
             (&verdicts[at], parts[at].header.producer)
@@ -89,14 +92,21 @@ pub(crate) fn apply<V: View>(
     if let Some(done) = over_quota(session, parts, &verdicts)? {
         return Ok(done);
     }
-    let new_parts = if verdicts.iter().any(repeated) { &[] } else { parts };
-    let bounds = match mirror::loss::check(session, new_parts)? {
+    let is_repetition = verdicts.iter().any(repeated);
+    let new_parts = if is_repetition { &[] } else { parts };
+    for part in new_parts.iter().filter(|part| part.is_guard()) {
+        if let Some(refused) = guard::check(session, part)? {
+            return Ok(refused);
+        }
+    }
+    let changed = new_parts.iter().filter(|part| !part.is_guard()).map(|part| part.log);
+    let bounds = match mirror::loss::check(session, changed)? {
         Ok(bounds) => bounds,
         Err(refused) => return Ok(Done::refused(session.log(parts[0].log)?, refused)),
     };
     let mut cursors: Vec<Acknowledged<'_>> = Vec::with_capacity(acks.len());
     // A repetition was acknowledged by the first attempt.
-    if !verdicts.iter().any(repeated) {
+    if !is_repetition {
         for (id, ack) in acks {
             if cursors.iter().any(|(other, ..)| other.log == id.log && other.name == id.name) {
                 let (cursor, why) = (id.name.clone(), "it appears twice in one call".to_owned());
@@ -128,6 +138,10 @@ pub(crate) fn apply<V: View>(
                     shown: log.mirroring.shown,
                 });
                 log
+            }
+            Verdict::Guard => {
+                appended.push(guard::answer(session, part, is_repetition)?);
+                continue;
             }
             Verdict::Refused(..) => unreachable!("refusals returned above"),
         };
@@ -172,6 +186,9 @@ fn over_quota<V: View>(
 }
 
 fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<Verdict, ViewError> {
+    if part.is_guard() {
+        return Ok(Verdict::Guard);
+    }
     let h = &part.header;
     let name = || owned(part.log);
     let Some(log) = session.log(part.log)?.cloned() else {
@@ -244,6 +261,21 @@ fn order<V: View>(
     })
 }
 
+/// Why a writer with the epoch `asked` may not change the log.
+pub(crate) fn fencing(name: &str, log: &LogMeta, asked: Option<WriterEpoch>) -> Option<Refused> {
+    match (asked, log.writer_epoch) {
+        (asked, current) if asked == current => None,
+        (Some(_), Some(_)) if planted::is("ignore_fence") => None,
+        (asked, Some(current)) if asked.is_none_or(|asked| asked < current) => {
+            Some(Refused::Fenced { log: owned(name), current })
+        }
+        (asked, current) => {
+            let asked = asked.expect("a missing epoch was refused above");
+            Some(Refused::EpochNotGranted { log: owned(name), asked, current })
+        }
+    }
+}
+
 /// The checks of an append that is not a repetition.
 fn conditions<V: View>(
     session: &Session<'_, V>,
@@ -257,17 +289,8 @@ fn conditions<V: View>(
     if let Some(refused) = log.mirroring.refusal(part.log) {
         return Ok(Some(refused));
     }
-    match (h.writer_epoch, log.writer_epoch) {
-        (None, None) => {}
-        (Some(asked), Some(current)) if asked == current => {}
-        (Some(_), Some(_)) if planted::is("ignore_fence") => {}
-        (asked, Some(current)) if asked.is_none_or(|asked| asked < current) => {
-            return Ok(Some(Refused::Fenced { log: name(), current }));
-        }
-        (asked, current) => {
-            let asked = asked.expect("a missing epoch was refused above");
-            return Ok(Some(Refused::EpochNotGranted { log: name(), asked, current }));
-        }
+    if let Some(refused) = fencing(part.log, log, h.writer_epoch) {
+        return Ok(Some(refused));
     }
     if let Some(expected) = h.expected_offset
         && expected != log.next_offset

@@ -22,12 +22,14 @@ const STEP: u8 = 20;
 const STEP_DEAD_LETTERS: u8 = 26;
 /// Optional acknowledgements as in [`STEP_DEAD_LETTERS`], then the parts, each followed by its key conditions.
 const KEYED: u8 = 33;
+/// [`KEYED`], with parts that have no records.
+const GUARDED: u8 = 52;
 
 /// Appends one batch to each of one or more logs, and acknowledges records of cursors: all or nothing. A
 /// deduplicated retry acknowledges nothing again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
-    /// At least one.
+    /// At least one has records.
     pub parts: Vec<AppendPart>,
     /// At most one for each cursor.
     pub acks: Vec<(CursorId, Ack)>,
@@ -47,6 +49,7 @@ impl Append {
         (STEP, FormatLevel::CURSORS),
         (STEP_DEAD_LETTERS, FormatLevel::SEALS),
         (KEYED, FormatLevel::TABLES),
+        (GUARDED, FormatLevel::SAFEGUARDS),
     ];
 
     /// An append to one log.
@@ -60,10 +63,12 @@ impl Append {
         acks: Option<&[(CursorId, Ack)]>,
         out: &mut impl Output,
     ) {
-        let keyed = parts.iter().any(|part| part.keys.is_some());
+        let guarded = parts.iter().any(AppendPart::is_guard);
+        let keyed = guarded || parts.iter().any(|part| part.keys.is_some());
         match acks {
             _ if keyed => {
-                out.extend_from_slice(&[KEYED, u8::from(acks.is_some())]);
+                let kind = if guarded { GUARDED } else { KEYED };
+                out.extend_from_slice(&[kind, u8::from(acks.is_some())]);
                 acks.iter().for_each(|acks| cursor::codec::put_acks(out, acks, true));
             }
             None => out.push(APPEND),
@@ -88,20 +93,24 @@ impl Append {
         entry: &Bytes,
         input: &mut Input<'a>,
     ) -> Result<CommandView<'a>, Malformed> {
-        let has_acks = if kind == KEYED { input.flag()? } else { kind != APPEND };
+        let keyed = matches!(kind, KEYED | GUARDED);
+        let has_acks = if keyed { input.flag()? } else { kind != APPEND };
         let acks = has_acks.then(|| cursor::codec::acks(input, kind != STEP)).transpose()?;
         let count = input.u8()?;
         if count == 0 {
             return Err(Malformed("an append without parts"));
         }
         let part = |_| {
-            let mut part = PartView::decode(entry, input)?;
-            if kind == KEYED {
+            let mut part = PartView::decode_of(kind, entry, input)?;
+            if keyed {
                 part.keys = KeyCondition::read_all(entry, input)?;
             }
             Ok(part)
         };
-        let parts = (0..count).map(part).collect::<Result<_, Malformed>>()?;
+        let parts = (0..count).map(part).collect::<Result<Vec<_>, Malformed>>()?;
+        if parts.iter().all(PartView::is_guard) {
+            return Err(Malformed("an append without records"));
+        }
         Ok(match acks {
             None => CommandView::Append(parts),
             Some(acks) => CommandView::Step { parts, acks },
@@ -112,7 +121,9 @@ impl Append {
         parts: &'a [PartView<'_>],
         acks: &'a [(CursorId, Ack)],
     ) -> Permission<'a> {
-        let appended = parts.iter().map(|part| (Action::Append, Some(part.log)));
+        let appended = parts.iter().map(|part| {
+            (if part.is_guard() { Action::Read } else { Action::Append }, Some(part.log))
+        });
         // A key condition tells whether the key has a row.
         let compared = parts.iter().filter(|part| part.keys.iter().any(|keys| !keys.is_empty()));
         let needs = appended.chain(compared.map(|part| (Action::Read, Some(part.log))));
@@ -140,6 +151,12 @@ pub struct AppendPart {
 }
 
 impl AppendPart {
+    /// Whether it has no records, and only checks its table.
+    #[must_use]
+    pub fn is_guard(&self) -> bool {
+        self.batch.count == 0
+    }
+
     pub(crate) fn encode(&self, out: &mut impl Output) {
         let header = PartHeader {
             expected_offset: self.expected_offset,
@@ -177,15 +194,25 @@ pub struct PartView<'a> {
 
 impl<'a> PartView<'a> {
     pub(crate) fn decode(entry: &Bytes, input: &mut Input<'a>) -> Result<Self, Malformed> {
+        Self::decode_of(APPEND, entry, input)
+    }
+
+    fn decode_of(kind: u8, entry: &Bytes, input: &mut Input<'a>) -> Result<Self, Malformed> {
         let log = input.log_str()?;
         let length = input.u32()?;
         let part = input.bytes(length as usize)?;
-        let (header, batch_at) = PartHeader::parse(part)?;
+        let (header, batch_at) =
+            if kind == GUARDED { PartHeader::parse_any(part)? } else { PartHeader::parse(part)? };
         // An end-to-end check: the bytes to store are those that were accepted from the client.
         if crc32c::crc32c(&part[batch_at..]) != header.crc32c {
             return Err(Malformed("a batch does not have its checksum"));
         }
         Ok(Self { log, header, keys: None, stored: entry.slice_ref(part), batch_at })
+    }
+
+    /// See [`AppendPart::is_guard`].
+    pub(crate) fn is_guard(&self) -> bool {
+        self.header.count == 0
     }
 
     /// The serialized batch: a slice of the entry.

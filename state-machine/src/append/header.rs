@@ -4,11 +4,12 @@
 //! ```text
 //! format u8 | flags u8 | count u32 | crc32c of the batch u32
 //!   [expected offset u64] [writer epoch u64] [producer 16 bytes, sequence u64] [incarnation u64]
-//!   more flags u8 [producer's epoch u32] [latest record time i64]             (format 2)
+//!   more flags u8 [producer's epoch u32] [latest record time i64]             (formats 2 and 3)
 //!   crc32c of the header so far u32
 //! ```
 //!
-//! A header has format 2 if, and only if, one of the further flags is set.
+//! A header has format 3 if a record has a time to live, and otherwise format 2 if one of the
+//! further flags is set.
 
 use crate::{
     batch::Fields,
@@ -20,6 +21,7 @@ use crate::{
 
 const FORMAT: u8 = 1;
 const FORMAT_MORE: u8 = 2;
+const FORMAT_TTL: u8 = 3;
 
 const EXPECTED_OFFSET: u8 = 1;
 const WRITER_EPOCH: u8 = 2;
@@ -34,6 +36,7 @@ mod more {
     pub const STAMPED: u8 = 4;
     pub const ALL_STAMPED: u8 = 8;
     pub const NULLS: u8 = 16;
+    pub const TTL: u8 = 32;
 }
 
 /// Longest header, bytes.
@@ -56,7 +59,7 @@ pub struct PartHeader {
     pub counting: Option<Counting>,
     /// Must equal the log's incarnation.
     pub incarnation: Option<Incarnation>,
-    /// Records in the batch, at least 1.
+    /// Records in the batch. Only a part that just checks conditions has none, and is not stored.
     pub count: u32,
     /// CRC32C of the batch.
     pub crc32c: u32,
@@ -66,18 +69,23 @@ pub struct PartHeader {
 
 impl PartHeader {
     fn more_flags(&self) -> u8 {
-        let Fields { latest_ms, all_stamped, has_nulls } = self.fields;
+        let Fields { latest_ms, all_stamped, has_nulls, has_ttl } = self.fields;
         flag(self.counting.is_some(), more::COUNTING)
             | flag(self.counting.is_some_and(|counting| counting.may_resume), more::MAY_RESUME)
             | flag(latest_ms.is_some(), more::STAMPED)
             | flag(all_stamped, more::ALL_STAMPED)
             | flag(has_nulls, more::NULLS)
+            | flag(has_ttl, more::TTL)
     }
 
     /// The lowest level of a group that may hold the header.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        if self.more_flags() == 0 { FormatLevel::FIRST } else { FormatLevel::KAFKA }
+        match self.more_flags() {
+            0 => FormatLevel::FIRST,
+            _ if self.fields.has_ttl => FormatLevel::SAFEGUARDS,
+            _ => FormatLevel::KAFKA,
+        }
     }
 
     /// Bytes of the encoded header.
@@ -95,7 +103,11 @@ impl PartHeader {
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         let start = out.len();
         let more = self.more_flags();
-        out.push(if more == 0 { FORMAT } else { FORMAT_MORE });
+        out.push(match more {
+            0 => FORMAT,
+            _ if self.fields.has_ttl => FORMAT_TTL,
+            _ => FORMAT_MORE,
+        });
         out.push(
             flag(self.expected_offset.is_some(), EXPECTED_OFFSET)
                 | flag(self.writer_epoch.is_some(), WRITER_EPOCH)
@@ -133,9 +145,20 @@ impl PartHeader {
     /// # Errors
     /// [`Malformed`] if the header is damaged or of an unknown format.
     pub fn parse(part: &[u8]) -> Result<(Self, usize), Malformed> {
+        match Self::parse_any(part)? {
+            (Self { count: 0, .. }, _) => Err(Malformed("a batch of no records")),
+            parsed => Ok(parsed),
+        }
+    }
+
+    /// Like [`Self::parse`], and also accepts a part without records.
+    pub(super) fn parse_any(part: &[u8]) -> Result<(Self, usize), Malformed> {
         let mut input = Input(part);
-        let has_more = part.first() == Some(&FORMAT_MORE);
-        input.version(if has_more { FORMAT_MORE } else { FORMAT })?;
+        let format = match part.first() {
+            Some(&format @ (FORMAT_MORE | FORMAT_TTL)) => format,
+            _ => FORMAT,
+        };
+        input.version(format)?;
         let flags = input.u8()?;
         if flags & !ALL != 0 {
             return Err(Malformed("an append condition this build does not know"));
@@ -154,15 +177,13 @@ impl PartHeader {
         if has(INCARNATION) {
             header.incarnation = Some(Incarnation(input.u64()?));
         }
-        if has_more {
+        if format != FORMAT {
+            header.fields.has_ttl = format == FORMAT_TTL;
             header.read_more(&mut input)?;
         }
         let checked = part.len() - input.0.len();
         if input.u32()? != crc32c::crc32c(&part[..checked]) {
             return Err(Malformed("the header of a batch does not have its checksum"));
-        }
-        if header.count == 0 {
-            return Err(Malformed("a batch of no records"));
         }
         Ok((header, part.len() - input.0.len()))
     }

@@ -2,6 +2,7 @@
 
 mod apply;
 pub(crate) mod commands;
+mod guard;
 pub(crate) mod header;
 
-pub(crate) use self::apply::{apply, store_batch};
+pub(crate) use self::apply::{apply, fencing, store_batch};

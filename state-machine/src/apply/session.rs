@@ -17,6 +17,7 @@ use crate::{
     mirror::Link,
     planted,
     producers::Head,
+    table::expiry,
     types::{Incarnation, LogIndex, LogName, LogPoint, ProducerId, Term, TimestampMs},
     values::{DigestMark, GroupMeta, LogMeta, MarkedLog},
     view::{View, ViewError, Writes},
@@ -182,7 +183,8 @@ impl<'v, V: View> Session<'v, V> {
         Ok(())
     }
 
-    /// Sets or removes a log's row, and adds that to the digest.
+    /// Sets or removes a log's row, and adds that to the digest. It also maintains the list of
+    /// tables that are due for expiry.
     pub(crate) fn set_log(&mut self, name: &str, meta: Option<LogMeta>) {
         if let Some(meta) = &meta {
             assert!(meta.start_offset <= meta.next_offset, "a log starts no later than it ends");
@@ -205,6 +207,12 @@ impl<'v, V: View> Session<'v, V> {
                 let bytes = i64::try_from(log.owned_bytes()).expect("disks are smaller");
                 *self.stored.entry(owner.clone()).or_default() += sign * bytes;
             }
+        }
+        let was_due = before.and_then(expiry::due_key);
+        let is_due = meta.as_ref().and_then(expiry::due_key);
+        if was_due != is_due {
+            self.rows.extend(was_due.map(|key| (key, None)));
+            self.rows.extend(is_due.map(|key| (key, Some(Bytes::new()))));
         }
         *slot = Cached { value: meta, dirty: true };
         self.changes += 1;

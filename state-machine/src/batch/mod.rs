@@ -47,7 +47,7 @@ pub enum BatchError {
     },
 }
 
-/// What a batch has of the fields that [`FormatLevel::KAFKA`] adds to records. The default: none.
+/// What a batch has of the fields that records have from [`FormatLevel::KAFKA`] on. The default: none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
     /// The latest of its records' own timestamps.
@@ -56,6 +56,8 @@ pub struct Fields {
     pub all_stamped: bool,
     /// See [`RecordView::has_nulls`].
     pub has_nulls: bool,
+    /// A record has a time to live.
+    pub has_ttl: bool,
 }
 
 /// Whether every record of a serialized batch deletes its key.
@@ -68,7 +70,9 @@ impl RecordView<'_> {
     /// The lowest level of a group that may hold the record.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        if self.timestamp_ms.is_some() || self.has_nulls {
+        if self.ttl_ms.is_some() {
+            FormatLevel::SAFEGUARDS
+        } else if self.timestamp_ms.is_some() || self.has_nulls {
             FormatLevel::KAFKA
         } else if self.deleted {
             FormatLevel::PRODUCERS
@@ -79,6 +83,17 @@ impl RecordView<'_> {
 }
 
 impl Batch {
+    /// The batch of a part that only checks conditions.
+    #[must_use]
+    pub fn empty() -> Self {
+        Self {
+            bytes: Bytes::new(),
+            count: 0,
+            crc32c: crc32c::crc32c(&[]),
+            fields: Fields::default(),
+        }
+    }
+
     /// Like [`Self::check`], for a caller that accepts batches of any level.
     ///
     /// # Errors
@@ -110,6 +125,7 @@ impl Batch {
             fields.latest_ms = fields.latest_ms.max(record.timestamp_ms);
             fields.all_stamped &= record.timestamp_ms.is_some();
             fields.has_nulls |= record.has_nulls;
+            fields.has_ttl |= record.ttl_ms.is_some();
             count += 1;
             check_batch_records(count)?;
         }

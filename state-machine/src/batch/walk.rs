@@ -14,6 +14,9 @@ pub(super) const DELETED: [u8; 2] = [0x20, 1];
 /// The tag of field 5 of a record, a sint64.
 const TIMESTAMP: u8 = 0x28;
 
+/// The tag of field 7 of a record, a uint64.
+const TTL: u8 = 0x38;
+
 /// Field 6 of a record and field 3 of a header, bools like [`DELETED`].
 const NULL_VALUE: [u8; 2] = [0x30, 1];
 const NULL_HEADER_VALUE: [u8; 2] = [0x18, 1];
@@ -67,19 +70,30 @@ impl<'a> Cursor<'a> {
         rest.is_some()
     }
 
-    /// Reads a record's timestamp if it is next.
-    fn timestamp(&mut self) -> Result<Option<i64>, BatchError> {
-        let Some((&TIMESTAMP, rest)) = self.rest.split_first() else { return Ok(None) };
-        let mut zigzag = 0_u64;
+    /// Reads the number with this tag if it is next.
+    fn number(&mut self, tag: u8, otherwise: &'static str) -> Result<Option<u64>, BatchError> {
+        let Some(rest) = self.rest.strip_prefix(&[tag]) else { return Ok(None) };
+        let mut number = 0_u64;
         for (i, byte) in rest.iter().take(10).enumerate() {
-            zigzag |= u64::from(byte & 0x7f) << (7 * i);
+            number |= u64::from(byte & 0x7f) << (7 * i);
             // The tenth byte holds one bit.
             if *byte < if i == 9 { 2 } else { 0x80 } {
                 *self = Cursor { rest: &rest[i + 1..], at: self.at + i + 2 };
-                return Ok(Some((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()));
+                return Ok(Some(number));
             }
         }
-        self.malformed("an unfinished or oversized timestamp")
+        self.malformed(otherwise)
+    }
+
+    /// Reads a record's timestamp if it is next.
+    fn timestamp(&mut self) -> Result<Option<i64>, BatchError> {
+        let zigzag = self.number(TIMESTAMP, "an unfinished or oversized timestamp")?;
+        Ok(zigzag.map(|zigzag| (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()))
+    }
+
+    /// Reads a record's time to live if it is next.
+    fn ttl(&mut self) -> Result<Option<u64>, BatchError> {
+        self.number(TTL, "an unfinished or oversized time to live")
     }
 
     /// The next field: its tag byte and content. `None` at the end.
@@ -142,6 +156,8 @@ pub struct RecordView<'a> {
     pub deleted: bool,
     /// The writer's time for it.
     pub timestamp_ms: Option<i64>,
+    /// See [`crate::table::Row::ttl_ms`].
+    pub ttl_ms: Option<u64>,
     /// Whether it has no key and a null value, or a header with a null value.
     pub has_nulls: bool,
     /// Number of headers.
@@ -167,6 +183,7 @@ impl<'a> RecordView<'a> {
         let (mut value, mut key, mut deleted) = (None, None, false);
         let (mut timestamp_ms, mut null_value, mut null_header) = (None, false, false);
         let (mut header_count, mut header_bytes) = (0, 0);
+        let mut ttl_ms = None;
         let mut left = content;
         loop {
             let start = left;
@@ -174,6 +191,8 @@ impl<'a> RecordView<'a> {
                 Some(std::mem::replace(&mut deleted, true))
             } else if left.flag(NULL_VALUE) {
                 Some(std::mem::replace(&mut null_value, true))
+            } else if let Some(ttl) = left.ttl()? {
+                Some(ttl_ms.replace(ttl).is_some())
             } else {
                 left.timestamp()?.map(|time| timestamp_ms.replace(time).is_some())
             };
@@ -206,6 +225,9 @@ impl<'a> RecordView<'a> {
         if deleted && !value.is_empty() {
             return content.malformed("a record that deletes its key and has a value");
         }
+        if deleted && ttl_ms.is_some() {
+            return content.malformed("a record that deletes its key and has a time to live");
+        }
         if null_value && (key.is_some() || !value.is_empty()) {
             return content.malformed("a record that has a null value, and a key or a value");
         }
@@ -215,6 +237,7 @@ impl<'a> RecordView<'a> {
             key,
             deleted,
             timestamp_ms,
+            ttl_ms,
             has_nulls,
             header_count,
             header_bytes,
@@ -283,7 +306,10 @@ impl<'a> Iterator for Headers<'a> {
         const CHECKED: &str = "the record has been checked";
         loop {
             let is_flag = self.left.flag(DELETED) || self.left.flag(NULL_VALUE);
-            if is_flag || self.left.timestamp().expect(CHECKED).is_some() {
+            if is_flag
+                || self.left.timestamp().expect(CHECKED).is_some()
+                || self.left.ttl().expect(CHECKED).is_some()
+            {
                 continue;
             }
             let (tag, field) = self.left.field().expect(CHECKED)?;

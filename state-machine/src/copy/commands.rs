@@ -30,6 +30,8 @@ const COPY: u8 = 27;
 const COPY_TABLES: u8 = 35;
 /// [`COPY_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
 const COPY_KAFKA: u8 = 41;
+/// [`COPY_KAFKA`], with the default time to live after each table. Its records may have their own.
+const COPY_EXPIRING: u8 = 55;
 
 /// Builds that know only the command's kind can't decode such a form, so no build may.
 pub(crate) const LATER_FORM: Malformed = Malformed("a form of a later level than its command");
@@ -244,11 +246,10 @@ impl LogCopy {
     fn level(&self) -> FormatLevel {
         let own = if self.attributes().is_some() || has_commit(&self.cursors) {
             FormatLevel::KAFKA
-        } else if self.table().is_some() {
-            FormatLevel::TABLES
         } else {
             FormatLevel::COPIES
         };
+        let own = self.table().map_or(own, |limits| limits.level().max(own));
         self.batches.iter().map(CopiedBatch::level).fold(own.max(self.rows.level()), Ord::max)
     }
 
@@ -267,6 +268,9 @@ impl LogCopy {
         if level >= FormatLevel::KAFKA {
             Versioned::encode(self.attributes(), out);
         }
+        if level >= FormatLevel::SAFEGUARDS {
+            self.table().iter().for_each(|limits| limits.encode_ttl(out));
+        }
     }
 
     fn decode(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -278,14 +282,22 @@ impl LogCopy {
         let batches = list(input, |input| CopiedBatch::decode(entry, input))?;
         let cursors = list(input, read_cursor)?;
         let finish = input.flag()?.then(|| FinishCopy::decode(input)).transpose()?;
-        let (table, rows) =
-            if kind == COPY { Default::default() } else { Rows::read(entry, input)? };
-        let attributes = if kind == COPY_KAFKA { Versioned::read(input)? } else { None };
+        let (mut table, rows) =
+            if kind == COPY { (None, Rows::default()) } else { Rows::read(entry, input)? };
+        let attributes = if kind >= COPY_KAFKA { Versioned::read(input)? } else { None };
+        if let Some(limits) = table.as_mut().filter(|_| kind == COPY_EXPIRING) {
+            limits.read_ttl(input)?;
+        }
         if let Some(begin) = &mut begin {
             (begin.table, begin.attributes) = (table, attributes);
         }
         let this = Self { name, incarnation, begin, rows, batches, cursors, finish };
-        if kind != COPY_KAFKA && this.level() >= FormatLevel::KAFKA {
+        let highest = match kind {
+            COPY_EXPIRING => FormatLevel::SAFEGUARDS,
+            COPY_KAFKA => FormatLevel::KAFKA,
+            _ => FormatLevel::TABLES,
+        };
+        if this.level() > highest {
             return Err(LATER_FORM);
         }
         Ok(this)
@@ -299,11 +311,13 @@ impl Replicated for CopyLogs {
         (COPY, FormatLevel::COPIES),
         (COPY_TABLES, FormatLevel::TABLES),
         (COPY_KAFKA, FormatLevel::KAFKA),
+        (COPY_EXPIRING, FormatLevel::SAFEGUARDS),
     ];
 
     fn encode(&self, out: &mut impl Output) {
         let level = self.level();
         out.push(match level {
+            FormatLevel::SAFEGUARDS => COPY_EXPIRING,
             FormatLevel::KAFKA => COPY_KAFKA,
             FormatLevel::TABLES => COPY_TABLES,
             _ => COPY,

@@ -36,6 +36,8 @@ const CREATE_QUEUE: u8 = 24;
 const CREATE_TABLE: u8 = 37;
 /// [`CREATE`], followed by optional retention, optional limits of a table, and attributes.
 const CREATE_WITH_ATTRIBUTES: u8 = 38;
+/// [`CREATE_TABLE`], followed by the default time to live and optional attributes.
+const CREATE_EXPIRING: u8 = 53;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
 const IF_ABSENT: u8 = 1;
@@ -71,10 +73,13 @@ impl Replicated for CreateLog {
         (CREATE_QUEUE, FormatLevel::SEALS),
         (CREATE_TABLE, FormatLevel::TABLES),
         (CREATE_WITH_ATTRIBUTES, FormatLevel::KAFKA),
+        (CREATE_EXPIRING, FormatLevel::SAFEGUARDS),
     ];
 
     fn encode(&self, out: &mut impl Output) {
+        let expiring = self.table.filter(|limits| limits.default_ttl_ms.is_some());
         out.push(match self.retention {
+            _ if expiring.is_some() => CREATE_EXPIRING,
             _ if self.attributes.is_some() => CREATE_WITH_ATTRIBUTES,
             _ if self.table.is_some() => CREATE_TABLE,
             Some(retention) if retention.trim_acknowledged => CREATE_QUEUE,
@@ -87,7 +92,13 @@ impl Replicated for CreateLog {
         if self.read_level.is_some() {
             put_read_level(out, self.read_level);
         }
-        if let Some(attributes) = &self.attributes {
+        if let Some(limits) = expiring {
+            put_retention(out, self.retention);
+            limits.encode(out);
+            limits.encode_ttl(out);
+            out.push(u8::from(self.attributes.is_some()));
+            self.attributes.iter().for_each(|attributes| attributes.encode(out));
+        } else if let Some(attributes) = &self.attributes {
             put_retention(out, self.retention);
             out.push(u8::from(self.table.is_some()));
             self.table.iter().for_each(|limits| limits.encode(out));
@@ -114,12 +125,20 @@ impl Replicated for CreateLog {
         let if_absent = options & IF_ABSENT != 0;
         let retention = match kind {
             CREATE => None,
-            CREATE_TABLE | CREATE_WITH_ATTRIBUTES => read_retention(input)?,
+            CREATE_TABLE | CREATE_WITH_ATTRIBUTES | CREATE_EXPIRING => read_retention(input)?,
             _ => Some(Retention::read(input, kind == CREATE_QUEUE)?),
         };
-        let has_attributes = kind == CREATE_WITH_ATTRIBUTES;
-        let is_table = if has_attributes { input.flag()? } else { kind == CREATE_TABLE };
-        let table = is_table.then(|| Limits::read(input)).transpose()?;
+        let mut has_attributes = kind == CREATE_WITH_ATTRIBUTES;
+        let is_table = if has_attributes {
+            input.flag()?
+        } else {
+            matches!(kind, CREATE_TABLE | CREATE_EXPIRING)
+        };
+        let mut table = is_table.then(|| Limits::read(input)).transpose()?;
+        if let Some(limits) = table.as_mut().filter(|_| kind == CREATE_EXPIRING) {
+            limits.read_ttl(input)?;
+            has_attributes = input.flag()?;
+        }
         let attributes = has_attributes.then(|| Attributes::read(input)).transpose()?;
         Ok(Self { name, if_absent, read_level, retention, table, attributes })
     }

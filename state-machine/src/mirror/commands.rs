@@ -31,6 +31,8 @@ const MIRROR: u8 = 31;
 const MIRROR_TABLES: u8 = 36;
 /// [`MIRROR_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
 const MIRROR_KAFKA: u8 = 43;
+/// [`MIRROR_KAFKA`], with the default time to live after each table. Its records may have their own.
+const MIRROR_EXPIRING: u8 = 56;
 
 /// Changes the group's part of a link. Each change may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -261,11 +263,10 @@ impl LogUpdate {
     fn level(&self) -> FormatLevel {
         let own = if self.attributes().is_some() || has_commit(&self.cursors) {
             FormatLevel::KAFKA
-        } else if self.table().is_some() {
-            FormatLevel::TABLES
         } else {
             FormatLevel::MIRRORS
         };
+        let own = self.table().map_or(own, |limits| limits.level().max(own));
         self.batches.iter().map(CopiedBatch::level).fold(own.max(self.rows.level()), Ord::max)
     }
 
@@ -285,6 +286,9 @@ impl LogUpdate {
         }
         if level >= FormatLevel::KAFKA {
             Versioned::encode(self.attributes(), out);
+        }
+        if level >= FormatLevel::SAFEGUARDS {
+            self.table().iter().for_each(|limits| limits.encode_ttl(out));
         }
     }
 
@@ -308,12 +312,23 @@ impl LogUpdate {
             (table, this.rows) = Rows::read(entry, input)?;
             this.source.iter_mut().for_each(|source| source.table = table);
         }
-        if kind == MIRROR_KAFKA {
+        if kind >= MIRROR_KAFKA {
             let attributes = Versioned::read(input)?;
             if let Some(source) = &mut this.source {
                 source.attributes = attributes;
             }
-        } else if this.level() >= FormatLevel::KAFKA {
+        }
+        if kind == MIRROR_EXPIRING
+            && let Some(SourceLog { table: Some(limits), .. }) = &mut this.source
+        {
+            limits.read_ttl(input)?;
+        }
+        let highest = match kind {
+            MIRROR_EXPIRING => FormatLevel::SAFEGUARDS,
+            MIRROR_KAFKA => FormatLevel::KAFKA,
+            _ => FormatLevel::TABLES,
+        };
+        if this.level() > highest {
             return Err(LATER_FORM);
         }
         Ok(this)
@@ -335,11 +350,13 @@ impl Replicated for MirrorLogs {
         (MIRROR, FormatLevel::MIRRORS),
         (MIRROR_TABLES, FormatLevel::TABLES),
         (MIRROR_KAFKA, FormatLevel::KAFKA),
+        (MIRROR_EXPIRING, FormatLevel::SAFEGUARDS),
     ];
 
     fn encode(&self, out: &mut impl Output) {
         let level = self.level();
         out.push(match level {
+            FormatLevel::SAFEGUARDS => MIRROR_EXPIRING,
             FormatLevel::KAFKA => MIRROR_KAFKA,
             FormatLevel::TABLES => MIRROR_TABLES,
             _ => MIRROR,

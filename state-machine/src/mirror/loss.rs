@@ -10,7 +10,6 @@ use super::{
 use crate::{
     apply::Session,
     attributes,
-    command::PartView,
     keys::{self, Key},
     outcome::Refused,
     types::{LogIndex, TimestampMs},
@@ -68,36 +67,36 @@ pub(crate) struct Bounds(Vec<(u64, Moment)>);
 /// The logs that are merely named like partitions of a topic with a bound.
 fn unrelated<'a, V: View>(
     session: &mut Session<'_, V>,
-    parts: &[PartView<'a>],
+    logs: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<&'a str>, ViewError> {
     let mut found = Vec::new();
-    for part in parts {
+    for name in logs {
         let depends_on_mark = |link: &Link| {
-            link.limits.max_loss_ms > 0 && link.key.covers(part.log) && !link.key.reserves(part.log)
+            link.limits.max_loss_ms > 0 && link.key.covers(name) && !link.key.reserves(name)
         };
         if session.links()?.iter().any(depends_on_mark)
-            && let Some(log) = session.log(part.log)?.cloned()
+            && let Some(log) = session.log(name)?.cloned()
             && !attributes::is_partition(session, &log)?
         {
-            found.push(part.log);
+            found.push(name);
         }
     }
     Ok(found)
 }
 
-/// Checks the parts of a new append.
-pub(crate) fn check<V: View>(
+/// Checks a new append to these logs.
+pub(crate) fn check<'a, V: View>(
     session: &mut Session<'_, V>,
-    parts: &[PartView<'_>],
+    logs: impl Iterator<Item = &'a str> + Clone,
 ) -> Result<Result<Bounds, Refused>, ViewError> {
-    let unrelated = unrelated(session, parts)?;
+    let unrelated = unrelated(session, logs.clone())?;
     let belongs = |link: &Link, log: &str| {
         link.key.covers(log) && (!unrelated.contains(&log) || link.key.reserves(log))
     };
     let is_bound = |link: &&Link| {
         link.role == Role::Source
             && link.limits.max_loss_ms > 0
-            && parts.iter().any(|part| belongs(link, part.log))
+            && logs.clone().any(|name| belongs(link, name))
     };
     let links = session.links()?.iter().filter(is_bound);
     let links: Vec<_> =

@@ -197,7 +197,7 @@ fn write<V: View>(
         (log.start_offset, log.next_offset) = (source.start, source.start);
     }
     if let Some((table, limits)) = log.table.as_mut().zip(source.table) {
-        table.limits = limits;
+        table.set_limits(limits);
     }
     update.rows.write(session, &mut log, skips || update.rows.reset)?;
     copy::apply::write_batches(session, &mut log, batches, &mut done.batches)?;

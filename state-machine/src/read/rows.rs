@@ -6,10 +6,11 @@ use bytes::Bytes;
 
 use super::Reader;
 use crate::{
+    codec::Input,
     keys::{self, Key, ROW},
     outcome::LogDescription,
-    table::{Row, row::Listing},
-    types::Offset,
+    table::{Row, Table, row::Listing},
+    types::{Incarnation, Offset},
     view::{View, ViewError},
 };
 
@@ -46,6 +47,21 @@ fn decode(log: &LogDescription, key: &[u8], stored: &Bytes) -> Result<Row, ViewE
 }
 
 impl<V: View> Reader<V> {
+    /// The totals of up to `limit` tables that store rows. Other logs cost no time.
+    pub fn tables(&self, limit: usize) -> Result<Vec<Table>, ViewError> {
+        let mut tables = Vec::new();
+        let mut from = Key::from_slice(&[ROW]);
+        while tables.len() < limit
+            && let Some(key) = self.view.first_key(&from, &[ROW + 1])?
+        {
+            let of = Input(&key[1..]).u64_be().map_err(ViewError::damaged("the key of a row"))?;
+            let log = self.stored_log(Incarnation(of))?;
+            tables.extend(log.and_then(|log| log.table).map(|table| *table));
+            from = keys::after_incarnation(ROW, Incarnation(of));
+        }
+        Ok(tables)
+    }
+
     /// The row of a key, which may be a deletion.
     pub fn row(&self, log: &LogDescription, key: &[u8]) -> Result<Option<Row>, ViewError> {
         let stored = self.view.get(&keys::row(log.incarnation, key))?;
@@ -68,6 +84,32 @@ impl<V: View> Reader<V> {
         let rows =
             found.iter().map(|(at, row)| decode(log, &at[keys::OF_INCARNATION_BYTES..], row));
         Ok(RowPage { rows: rows.collect::<Result<_, _>>()?, next })
+    }
+
+    /// The same from the last key to the first. The next page has [`RowPage::next`] as its `to`.
+    pub fn rows_in_reverse(
+        &self,
+        log: &LogDescription,
+        (from, to): (&[u8], Option<&[u8]>),
+        (max_rows, max_bytes): (usize, usize),
+    ) -> Result<RowPage, ViewError> {
+        let of = log.incarnation;
+        let from = keys::row(of, from);
+        let mut to = to.map_or_else(|| keys::after_incarnation(ROW, of), |to| keys::row(of, to));
+        let mut page = RowPage::default();
+        let mut bytes = 0;
+        while page.next.is_none()
+            && from < to
+            && let Some(last) = self.view.last_key(&from, &to)?
+        {
+            let key = &last[keys::OF_INCARNATION_BYTES..];
+            let row = self.row(log, key)?.ok_or_else(|| damaged(log, "a key has no row"))?;
+            bytes += row.record.len() + ROW_BYTES;
+            page.rows.push(row);
+            page.next = (page.rows.len() >= max_rows || bytes >= max_bytes).then(|| key.to_vec());
+            to = last;
+        }
+        Ok(page)
     }
 
     /// The same in the order of offsets. Empty only if the range has none.

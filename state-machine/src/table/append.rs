@@ -10,6 +10,7 @@ use crate::{
     batch,
     codec::{Input, Malformed, Output, list, owned, put_option, put_sized, put_varint, sized},
     command::PartView,
+    level::FormatLevel,
     limits::{MAX_KEY_CONDITIONS, MAX_TABLE_KEY_BYTES, MAX_TABLE_KEYS},
     outcome::Refused,
     planted,
@@ -17,6 +18,9 @@ use crate::{
     values::LogMeta,
     view::{View, ViewError},
 };
+
+/// As the offset of a condition, this matches any row from [`FormatLevel::SAFEGUARDS`] on.
+pub const ANY_ROW: Offset = Offset(u64::MAX);
 
 /// What the row of a key must be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +61,7 @@ impl KeyCondition {
 
 /// The rows that a batch changes, by key: the stored one, and the last record of the batch.
 #[derive(Default)]
-pub(crate) struct Changes(Vec<(Option<Row>, Row)>);
+pub(crate) struct Changes(pub(super) Vec<(Option<Row>, Row)>);
 
 /// Why a table can't take a batch.
 pub(crate) struct BadRecord {
@@ -82,7 +86,10 @@ pub(crate) fn last_records(
         }
         let (key, offset) = (batch.slice_ref(key), Offset(first.0.saturating_add(record)));
         let (record, timestamp) = (batch.slice_ref(view.bytes()), TimestampMs(0));
-        rows.insert(key.clone(), Row { offset, timestamp, key, deleted: view.deleted, record });
+        rows.insert(
+            key.clone(),
+            Row { offset, timestamp, key, deleted: view.deleted, ttl_ms: view.ttl_ms, record },
+        );
     }
     Ok(rows)
 }
@@ -166,6 +173,9 @@ pub(crate) fn check<V: View>(
 ) -> Result<Result<Changes, Refused>, ViewError> {
     let name = || owned(part.log);
     let Some(table) = &log.table else {
+        if part.header.fields.has_ttl {
+            return Ok(Err(Refused::TtlWithoutTable(name())));
+        }
         return Ok(part
             .keys
             .as_ref()
@@ -175,7 +185,11 @@ pub(crate) fn check<V: View>(
     for KeyCondition { key, offset: expected } in part.keys.iter().flatten() {
         let row = store::row(session, log.incarnation, key)?.filter(|row| !row.deleted);
         let (expected, actual) = (*expected, row.map(|row| row.offset));
-        if actual != expected && !planted::is("key_condition_outside_apply") {
+        let holds = match expected {
+            Some(ANY_ROW) if session.has(FormatLevel::SAFEGUARDS) => actual.is_some(),
+            _ => actual == expected,
+        };
+        if !holds && !planted::is("key_condition_outside_apply") {
             // A copy, so that the answer doesn't keep the whole entry.
             let key = Bytes::copy_from_slice(key);
             return Ok(Err(Refused::KeyMismatch { log: name(), key, expected, actual }));

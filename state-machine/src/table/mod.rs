@@ -6,17 +6,26 @@
 //! - `row`: a row and its stored form; `store`: changing rows during apply.
 //! - `append`: what an append requires of a table, and does to it.
 //! - `copy`: rows of a copy that don't follow from its batches.
-//! - `commands`: changing the limits.
+//! - `expiry`: which rows have expired; `removal`: deleting rows in bounded steps.
+//! - `commands`: changing the limits, expiry, and deletion by prefix.
 
 pub(crate) mod append;
 pub(crate) mod commands;
 pub(crate) mod copy;
+pub(crate) mod expiry;
+mod removal;
 pub(crate) mod row;
 pub(crate) mod store;
 
-pub use self::{append::KeyCondition, copy::Rows, row::Row};
+pub use self::{
+    append::{ANY_ROW, KeyCondition},
+    copy::Rows,
+    expiry::Expiry,
+    row::Row,
+};
 use crate::{
     codec::{Input, Malformed, Output, put_option, put_varint},
+    level::FormatLevel,
     types::{Offset, TimestampMs},
 };
 
@@ -27,11 +36,13 @@ pub struct Limits {
     pub max_bytes: Option<u64>,
     /// Deletions are remembered for at least this long.
     pub keep_deletions_ms: u64,
+    /// Rows without a time to live of their own expire at this age. A table never has 0.
+    pub default_ttl_ms: Option<u64>,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { max_bytes: None, keep_deletions_ms: 24 * 60 * 60 * 1000 }
+        Self { max_bytes: None, keep_deletions_ms: 24 * 60 * 60 * 1000, default_ttl_ms: None }
     }
 }
 
@@ -42,7 +53,27 @@ impl Limits {
     }
 
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
-        Ok(Self { max_bytes: input.option()?, keep_deletions_ms: input.varint()? })
+        Ok(Self {
+            max_bytes: input.option()?,
+            keep_deletions_ms: input.varint()?,
+            default_ttl_ms: None,
+        })
+    }
+
+    /// The lowest level of a group that may have these limits.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        if self.default_ttl_ms.is_some() { FormatLevel::SAFEGUARDS } else { FormatLevel::TABLES }
+    }
+
+    /// Writes what [`FormatLevel::SAFEGUARDS`] adds to [`Self::encode`].
+    pub(crate) fn encode_ttl(&self, out: &mut impl Output) {
+        put_varint(out, self.default_ttl_ms.unwrap_or(0));
+    }
+
+    pub(crate) fn read_ttl(&mut self, input: &mut Input<'_>) -> Result<(), Malformed> {
+        self.default_ttl_ms = Some(input.varint()?).filter(|ms| *ms > 0);
+        Ok(())
     }
 }
 
@@ -56,6 +87,7 @@ pub struct Table {
     pub bytes: u64,
     /// It is a copy that still lacks rows.
     pub incomplete: bool,
+    pub expiry: Expiry,
     /// Deletions that are remembered.
     pub(crate) deletions: u64,
     /// No remembered deletion is earlier than this.
@@ -70,6 +102,19 @@ impl Table {
         Box::new(Self { limits, incomplete: start.0 > 0, ..Self::default() })
     }
 
+    /// Replaces the limits. Another default time to live applies to the existing rows too.
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
+        if limits.default_ttl_ms != self.limits.default_ttl_ms {
+            self.expiry.restart_sweep(limits.default_ttl_ms.is_some() && self.keys > 0);
+        }
+        self.limits = limits;
+    }
+
+    /// Whether its stored form includes expiry.
+    pub(crate) fn has_expiry(&self) -> bool {
+        self.limits.default_ttl_ms.is_some() || self.expiry != Expiry::default()
+    }
+
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         self.limits.encode(out);
         let (offset, timestamp) = self.first_deletion;
@@ -78,10 +123,14 @@ impl Table {
         }
         out.push(u8::from(self.incomplete));
         out.extend_from_slice(&self.digest.to_le_bytes());
+        if self.has_expiry() {
+            self.limits.encode_ttl(out);
+            self.expiry.encode_to(out);
+        }
     }
 
-    pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
-        Ok(Self {
+    pub(crate) fn read(input: &mut Input<'_>, has_expiry: bool) -> Result<Self, Malformed> {
+        let mut this = Self {
             limits: Limits::read(input)?,
             keys: input.varint()?,
             bytes: input.varint()?,
@@ -89,6 +138,19 @@ impl Table {
             first_deletion: (Offset(input.varint()?), TimestampMs(input.varint()?)),
             incomplete: input.flag()?,
             digest: u128::from_le_bytes(input.array()?),
-        })
+            expiry: Expiry::default(),
+        };
+        if has_expiry {
+            this.limits.read_ttl(input)?;
+            this.expiry = Expiry::read(input)?;
+        }
+        Ok(this)
     }
+}
+
+/// The first key that sorts after all keys with this prefix, if there is one.
+#[must_use]
+pub fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }

@@ -24,6 +24,8 @@ pub struct Row {
     pub timestamp: TimestampMs,
     pub key: Bytes,
     pub deleted: bool,
+    /// Its own time to live, where 0 means that it never expires. `None`: the table's default.
+    pub ttl_ms: Option<u64>,
     /// A serialized `quorate.v1.Record`, as it was appended.
     pub record: Bytes,
 }
@@ -37,7 +39,7 @@ impl Row {
         let view = RecordView::of(&record).map_err(|_| Malformed("a row that is no record"))?;
         let key = view.key.filter(|key| key.len() <= MAX_TABLE_KEY_BYTES);
         let key = record.slice_ref(key.ok_or(Malformed("a row without a valid key"))?);
-        Ok(Self { offset, timestamp, key, deleted: view.deleted, record })
+        Ok(Self { offset, timestamp, key, deleted: view.deleted, ttl_ms: view.ttl_ms, record })
     }
 
     pub(crate) fn encode(&self) -> Bytes {

@@ -1,16 +1,19 @@
-//! Changes rows during apply. Every change goes through [`replace`], which keeps both keyspaces and the totals equal.
+//! Changes rows during apply. Every change goes through [`replace`], which keeps all keyspaces and the totals equal.
 
 use std::{
     collections::BTreeMap,
-    ops::ControlFlow::{Break, Continue},
+    ops::{
+        ControlFlow::{Break, Continue},
+        Range,
+    },
 };
 
 use bytes::Bytes;
 
-use super::{Row, Table, row::Listing};
+use super::{Row, Table, expiry, row::Listing};
 use crate::{
     apply::Session,
-    keys::{self, Key, ROW, ROW_BY_OFFSET},
+    keys::{self, Key, ROW, ROW_BY_DEADLINE, ROW_BY_OFFSET},
     limits::TABLE_SWEEP,
     types::{Incarnation, Offset},
     view::{View, ViewError},
@@ -36,6 +39,31 @@ pub(super) fn row<V: View>(
 ) -> Result<Option<Row>, ViewError> {
     let stored = stored(session, of, &keys::row(of, key))?;
     stored.as_ref().map(Row::decode).transpose().map_err(ViewError::damaged("a table's row"))
+}
+
+/// The row with this offset, unless it was replaced.
+pub(super) fn row_at<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    offset: Offset,
+) -> Result<Option<Row>, ViewError> {
+    let Some(listing) = stored(session, of, &keys::row_by_offset(of, offset))? else {
+        return Ok(None);
+    };
+    let listing =
+        Listing::decode(&listing).map_err(ViewError::damaged("a table's list of rows"))?;
+    listed_row(session, of, offset, &listing).map(Some)
+}
+
+/// The row that a listing names.
+pub(super) fn listed_row<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    offset: Offset,
+    listing: &Listing<'_>,
+) -> Result<Row, ViewError> {
+    let found = row(session, of, listing.key)?.filter(|row| row.offset == offset);
+    found.ok_or_else(|| ViewError::corrupt("a table", format!("row {offset} is missing")))
 }
 
 pub(super) fn has_offset<V: View>(
@@ -68,6 +96,7 @@ pub(super) fn replace<V: View>(
         (table.keys, table.bytes) = (less(table.keys, keys)?, less(table.bytes, bytes)?);
         table.deletions = less(table.deletions, old.deleted.into())?;
         table.digest = table.digest.wrapping_sub(old.hash());
+        expiry::forget(session, of, table, old);
         session.set_row(keys::row_by_offset(of, old.offset), None);
         if new.is_none() {
             session.set_row(keys::row(of, &old.key), None);
@@ -85,6 +114,7 @@ pub(super) fn replace<V: View>(
     let (keys, bytes) = new.size();
     (table.keys, table.bytes) = (table.keys + keys, table.bytes + bytes);
     table.digest = table.digest.wrapping_add(new.hash());
+    expiry::track(session, of, table, new);
     session.set_row(keys::row_by_offset(of, new.offset), Some(new.listing()));
     session.set_row(keys::row(of, &new.key), Some(new.encode()));
     Ok(())
@@ -92,30 +122,53 @@ pub(super) fn replace<V: View>(
 
 /// Deletes all rows. The caller resets the totals, or deletes the log.
 pub(crate) fn clear<V: View>(session: &mut Session<'_, V>, of: Incarnation) {
-    session.delete_rows_of(of, &[ROW, ROW_BY_OFFSET]);
+    session.delete_rows_of(of, &[ROW, ROW_BY_OFFSET, ROW_BY_DEADLINE]);
     session.cleared_tables.insert(of);
 }
 
 /// The first `limit` listings from an offset on, however the entries were divided among sessions.
-fn listings<V: View>(
+pub(super) fn listings<V: View>(
     session: &Session<'_, V>,
     of: Incarnation,
     from: Offset,
     limit: usize,
 ) -> Result<Vec<(Key, Bytes)>, ViewError> {
     let (from, to) = (keys::row_by_offset(of, from), keys::after_incarnation(ROW_BY_OFFSET, of));
+    first_stored(session, of, from..to, limit, usize::MAX)
+}
+
+/// The first `limit` entries in a range of one of the table's keyspaces, but none after their values
+/// have reached `max_bytes`.
+pub(super) fn first_stored<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    range: Range<Key>,
+    limit: usize,
+    max_bytes: usize,
+) -> Result<Vec<(Key, Bytes)>, ViewError> {
+    if range.is_empty() {
+        return Ok(Vec::new());
+    }
     let mut found = BTreeMap::new();
     if !session.cleared_tables.contains(&of) {
-        session.view.scan(&from, &to, &mut |key, listing| {
+        let mut bytes = 0;
+        session.view.scan(&range.start, &range.end, &mut |key, value| {
             if !session.rows.contains_key(key) {
-                found.insert(Key::from_slice(key), Bytes::copy_from_slice(listing));
+                bytes += value.len();
+                found.insert(Key::from_slice(key), Bytes::copy_from_slice(value));
             }
-            if found.len() < limit { Continue(()) } else { Break(()) }
+            if found.len() < limit && bytes < max_bytes { Continue(()) } else { Break(()) }
         })?;
     }
-    let changed = session.rows.range(from..to);
+    let changed = session.rows.range(range);
     found.extend(changed.filter_map(|(key, row)| Some((key.clone(), row.clone()?))).take(limit));
-    Ok(found.into_iter().take(limit).collect())
+    let mut bytes = 0;
+    let within = found.into_iter().take(limit).take_while(|(_, value)| {
+        let has_space = bytes < max_bytes;
+        bytes += value.len();
+        has_space
+    });
+    Ok(within.collect())
 }
 
 /// Forgets expired deletions after `appended` records. It passes more rows than were added, so it keeps up.

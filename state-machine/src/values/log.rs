@@ -34,6 +34,9 @@ const FORMAT_MIRRORED: u8 = 8;
 /// The totals of a table, followed by a row of one of the other formats.
 const FORMAT_TABLE: u8 = 9;
 
+/// [`FORMAT_TABLE`], with what concerns expiry after the totals.
+const FORMAT_EXPIRING_TABLE: u8 = 12;
+
 /// The index of record times, followed by a row of one of the other formats.
 const FORMAT_RECORD_TIMES: u8 = 10;
 
@@ -157,7 +160,7 @@ impl LogMeta {
             record_times.encode_to(out);
         }
         if let Some(table) = &self.table {
-            out.push(FORMAT_TABLE);
+            out.push(if table.has_expiry() { FORMAT_EXPIRING_TABLE } else { FORMAT_TABLE });
             table.encode_to(out);
         }
         if self.mirroring != Mirroring::default() {
@@ -239,9 +242,9 @@ impl LogMeta {
             input.version(FORMAT_RECORD_TIMES)?;
             record_times = Some(RecordTimes::read(&mut input)?);
         }
-        if input.0.first() == Some(&FORMAT_TABLE) {
-            input.version(FORMAT_TABLE)?;
-            table = Some(Box::new(Table::read(&mut input)?));
+        if let Some(&(FORMAT_TABLE | FORMAT_EXPIRING_TABLE)) = input.0.first() {
+            let has_expiry = input.u8()? == FORMAT_EXPIRING_TABLE;
+            table = Some(Box::new(Table::read(&mut input, has_expiry)?));
         }
         if input.0.first() == Some(&FORMAT_MIRRORED) {
             input.version(FORMAT_MIRRORED)?;

@@ -87,6 +87,9 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,
+        Command::ExpireRows(_) | Command::DeleteRows(_) => {
+            unreachable!("these streams have no tables")
+        }
         Command::SetAttributes(set) => set.name = other(&set.name),
         Command::CommitCursor(commit) => commit.epoch ^= 1,
         Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {

@@ -49,6 +49,9 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::PlacementSet(_)) => "PlacementSet".to_owned(),
         Ok(Accepted::ArchiveReadsSet(log)) => format!("ArchiveReadsSet {}", description(log)),
         Ok(Accepted::TableLimitsSet(log)) => format!("TableLimitsSet {}", description(log)),
+        Ok(Accepted::RowsRemoved(removed)) => {
+            format!("RowsRemoved {}", removed.deletions.records())
+        }
         Ok(Accepted::AttributesSet(log)) => format!("AttributesSet {}", description(log)),
         Ok(Accepted::CursorCommitted(i)) => format!("CursorCommitted {}", incarnation(*i)),
         Ok(Accepted::LinkChanged(..)) => "LinkChanged".to_owned(),

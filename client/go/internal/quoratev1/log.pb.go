@@ -830,7 +830,11 @@ type Record struct {
 	TimestampMs *int64 `protobuf:"zigzag64,5,opt,name=timestamp_ms,json=timestampMs,proto3,oneof" json:"timestamp_ms,omitempty"`
 	// The value is null rather than empty, for protocols that tell the two apart. Only without a key and a value: a key
 	// with a null value is `deleted`. Requires format level 12.
-	NullValue     bool `protobuf:"varint,6,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
+	NullValue bool `protobuf:"varint,6,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
+	// Only in a table, and not with `deleted`: the row expires this long after the timestamp of its batch. The cluster
+	// then appends a deletion. 0: never. Absent: TableLimits.default_ttl_ms applies. Requires format level 14. Releases
+	// before 0.9.0 refuse it in AppendPart.batch, but can't see it in AppendPart.records.
+	TtlMs         *uint64 `protobuf:"varint,7,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -905,6 +909,13 @@ func (x *Record) GetNullValue() bool {
 		return x.NullValue
 	}
 	return false
+}
+
+func (x *Record) GetTtlMs() uint64 {
+	if x != nil && x.TtlMs != nil {
+		return *x.TtlMs
+	}
+	return 0
 }
 
 // Additional information about a record, for example for routing or tracing.
@@ -1236,7 +1247,8 @@ func (x *AppendConditions) GetKeys() []*KeyCondition {
 type KeyCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// The offset of the key's row. Absent: the key must have no row.
+	// The offset of the key's row. Absent: the key must have no row. 2^64 - 1: it must have a row, at any
+	// offset; that requires format level 14.
 	Offset        *uint64 `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1736,6 +1748,10 @@ func (*AppendStreamResponse_Error) isAppendStreamResponse_Result() {}
 type AppendMultiRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most one part for each log. All logs must be in one group, otherwise CROSS_GROUP.
+	//
+	// A part with key conditions may have no records, if another part has some. It only checks its table, and needs only
+	// the permission `read`. Its producer is ignored, and its writer epoch is optional. In its answer, both offsets are
+	// the table's end. Requires format level 14.
 	Parts []*AppendPart `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
 	Ack   Ack           `protobuf:"varint,2,opt,name=ack,proto3,enum=quorate.v1.Ack" json:"ack,omitempty"`
 	// Done in the same step: if one of the claims is lost, nothing is appended. For logs of the same group.
@@ -6882,6 +6898,10 @@ type TableLimits struct {
 	MaxBytes *uint64 `protobuf:"varint,1,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
 	// Deletions are remembered for this long after they were trimmed, for ScanTableRequest.from_offset. Absent: one day.
 	KeepDeletionsMs *uint64 `protobuf:"varint,2,opt,name=keep_deletions_ms,json=keepDeletionsMs,proto3,oneof" json:"keep_deletions_ms,omitempty"`
+	// Rows without Record.ttl_ms expire at this age, including those that were written before it was set. 0: none.
+	// Absent: none, but SetTableLimits keeps the current one. Requires format level 14. Releases before 0.9.0 ignore
+	// this: check the LogInfo of the answer.
+	DefaultTtlMs *uint64 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
 	// Absent: CLEANUP_POLICY_COMPACT. Needs format level 14. SetTableLimits ignores it, and has a field of its own.
 	Cleanup       *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6928,6 +6948,13 @@ func (x *TableLimits) GetMaxBytes() uint64 {
 func (x *TableLimits) GetKeepDeletionsMs() uint64 {
 	if x != nil && x.KeepDeletionsMs != nil {
 		return *x.KeepDeletionsMs
+	}
+	return 0
+}
+
+func (x *TableLimits) GetDefaultTtlMs() uint64 {
+	if x != nil && x.DefaultTtlMs != nil {
+		return *x.DefaultTtlMs
 	}
 	return 0
 }
@@ -7072,7 +7099,9 @@ type TableInfo struct {
 	// `keep_deletions_ms` is always present.
 	Limits *TableLimits `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"`
 	// The table is a copy that still lacks rows. GetKeys and ScanTable fail with UNAVAILABLE.
-	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// Number of rows that have Record.ttl_ms.
+	KeysWithTtl   uint64 `protobuf:"varint,5,opt,name=keys_with_ttl,json=keysWithTtl,proto3" json:"keys_with_ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7135,6 +7164,13 @@ func (x *TableInfo) GetIncomplete() bool {
 	return false
 }
 
+func (x *TableInfo) GetKeysWithTtl() uint64 {
+	if x != nil {
+		return x.KeysWithTtl
+	}
+	return 0
+}
+
 // Matches a key that is one of `keys`, or starts with one of `prefixes`. The empty prefix matches all. Together at least
 // one, and at most 1000.
 type KeyFilter struct {
@@ -7192,7 +7228,7 @@ func (x *KeyFilter) GetPrefixes() [][]byte {
 type GetKeysRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
-	// 1 to 1000. If their rows don't fit into one message of 4 MiB, the call fails with INVALID.
+	// At most 1000. If their rows don't fit into one message of 4 MiB, the call fails with INVALID.
 	Keys        [][]byte     `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
 	Consistency *Consistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Read the table only if this is its incarnation. Otherwise LOG_RECREATED.
@@ -7332,7 +7368,11 @@ type ScanTableRequest struct {
 	// until its successor is trimmed too.
 	FromOffset *uint64 `protobuf:"varint,8,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
 	// Stop when the serialized records of the rows have reached this size. At least one row is sent. 0: no limit.
-	MaxBytes      uint64 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxBytes uint64 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// Leave out values and headers. Releases before 0.9.0 send them.
+	KeysOnly bool `protobuf:"varint,10,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// Send the same range from its last key to its first. Not together with `from_offset`.
+	Reverse       bool `protobuf:"varint,11,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7430,11 +7470,27 @@ func (x *ScanTableRequest) GetMaxBytes() uint64 {
 	return 0
 }
 
+func (x *ScanTableRequest) GetKeysOnly() bool {
+	if x != nil {
+		return x.KeysOnly
+	}
+	return false
+}
+
+func (x *ScanTableRequest) GetReverse() bool {
+	if x != nil {
+		return x.Reverse
+	}
+	return false
+}
+
 type ScanTableResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only in the first message.
-	Header        *ReadHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Rows          []*Row      `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	Header *ReadHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Rows   []*Row      `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	// Only in the first message. Confirms `reverse`, which releases before 0.9.0 ignore.
+	Reversed      bool `protobuf:"varint,3,opt,name=reversed,proto3" json:"reversed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7483,6 +7539,197 @@ func (x *ScanTableResponse) GetRows() []*Row {
 	return nil
 }
 
+func (x *ScanTableResponse) GetReversed() bool {
+	if x != nil {
+		return x.Reversed
+	}
+	return false
+}
+
+type DeleteRowsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// The empty prefix matches all keys.
+	Prefix []byte `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// `next_key` of the previous step.
+	FromKey []byte `protobuf:"bytes,3,opt,name=from_key,json=fromKey,proto3" json:"from_key,omitempty"`
+	// Rows from this offset on stay. With this and `incarnation`, a repeated or delayed call can't delete later writes.
+	BeforeOffset *uint64 `protobuf:"varint,4,opt,name=before_offset,json=beforeOffset,proto3,oneof" json:"before_offset,omitempty"`
+	// As in AppendConditions.
+	Incarnation   *uint64 `protobuf:"varint,5,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	WriterEpoch   *uint64 `protobuf:"varint,6,opt,name=writer_epoch,json=writerEpoch,proto3,oneof" json:"writer_epoch,omitempty"`
+	Ack           Ack     `protobuf:"varint,7,opt,name=ack,proto3,enum=quorate.v1.Ack" json:"ack,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRowsRequest) Reset() {
+	*x = DeleteRowsRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRowsRequest) ProtoMessage() {}
+
+func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
+func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *DeleteRowsRequest) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *DeleteRowsRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *DeleteRowsRequest) GetFromKey() []byte {
+	if x != nil {
+		return x.FromKey
+	}
+	return nil
+}
+
+func (x *DeleteRowsRequest) GetBeforeOffset() uint64 {
+	if x != nil && x.BeforeOffset != nil {
+		return *x.BeforeOffset
+	}
+	return 0
+}
+
+func (x *DeleteRowsRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *DeleteRowsRequest) GetWriterEpoch() uint64 {
+	if x != nil && x.WriterEpoch != nil {
+		return *x.WriterEpoch
+	}
+	return 0
+}
+
+func (x *DeleteRowsRequest) GetAck() Ack {
+	if x != nil {
+		return x.Ack
+	}
+	return Ack_ACK_UNSPECIFIED
+}
+
+type DeleteRowsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of rows that this step has deleted. It may be 0 before the last step.
+	Deleted uint64 `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// Where the next step begins. Absent: this was the last one.
+	NextKey []byte `protobuf:"bytes,2,opt,name=next_key,json=nextKey,proto3,oneof" json:"next_key,omitempty"`
+	// The table's end after the step, and its incarnation.
+	NextOffset  uint64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Position token, as in AppendResponse.
+	Position      []byte `protobuf:"bytes,5,opt,name=position,proto3" json:"position,omitempty"`
+	Stamp         *Stamp `protobuf:"bytes,6,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRowsResponse) Reset() {
+	*x = DeleteRowsResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRowsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRowsResponse) ProtoMessage() {}
+
+func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
+func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *DeleteRowsResponse) GetDeleted() uint64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *DeleteRowsResponse) GetNextKey() []byte {
+	if x != nil {
+		return x.NextKey
+	}
+	return nil
+}
+
+func (x *DeleteRowsResponse) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *DeleteRowsResponse) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *DeleteRowsResponse) GetPosition() []byte {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *DeleteRowsResponse) GetStamp() *Stamp {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
+}
+
 type SetTableLimitsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7498,7 +7745,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7757,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7770,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -7566,7 +7813,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7578,7 +7825,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7591,7 +7838,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -7654,7 +7901,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7666,7 +7913,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7679,7 +7926,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -7806,7 +8053,7 @@ var File_quorate_v1_log_proto protoreflect.FileDescriptor
 const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14quorate/v1/log.proto\x12\n" +
-	"quorate.v1\"\xdd\x01\n" +
+	"quorate.v1\"\x84\x02\n" +
 	"\x06Record\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\fH\x00R\x03key\x88\x01\x01\x12,\n" +
@@ -7814,9 +8061,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\adeleted\x18\x04 \x01(\bR\adeleted\x12&\n" +
 	"\ftimestamp_ms\x18\x05 \x01(\x12H\x01R\vtimestampMs\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"null_value\x18\x06 \x01(\bR\tnullValueB\x06\n" +
+	"null_value\x18\x06 \x01(\bR\tnullValue\x12\x1a\n" +
+	"\x06ttl_ms\x18\a \x01(\x04H\x02R\x05ttlMs\x88\x01\x01B\x06\n" +
 	"\x04_keyB\x0f\n" +
-	"\r_timestamp_ms\"O\n" +
+	"\r_timestamp_msB\t\n" +
+	"\a_ttl_ms\"O\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1d\n" +
@@ -8344,14 +8593,16 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x03Row\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.quorate.v1.RecordR\x06record\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12!\n" +
-	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\"\xb3\x01\n" +
+	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\"\xf1\x01\n" +
 	"\vTableLimits\x12 \n" +
 	"\tmax_bytes\x18\x01 \x01(\x04H\x00R\bmaxBytes\x88\x01\x01\x12/\n" +
-	"\x11keep_deletions_ms\x18\x02 \x01(\x04H\x01R\x0fkeepDeletionsMs\x88\x01\x01\x12-\n" +
+	"\x11keep_deletions_ms\x18\x02 \x01(\x04H\x01R\x0fkeepDeletionsMs\x88\x01\x01\x12)\n" +
+	"\x0edefault_ttl_ms\x18\x03 \x01(\x04H\x02R\fdefaultTtlMs\x88\x01\x01\x12-\n" +
 	"\acleanup\x18\x04 \x01(\v2\x13.quorate.v1.CleanupR\acleanupB\f\n" +
 	"\n" +
 	"_max_bytesB\x14\n" +
-	"\x12_keep_deletions_ms\"\xc1\x01\n" +
+	"\x12_keep_deletions_msB\x11\n" +
+	"\x0f_default_ttl_ms\"\xc1\x01\n" +
 	"\aCleanup\x121\n" +
 	"\x06policy\x18\x01 \x01(\x0e2\x19.quorate.v1.CleanupPolicyR\x06policy\x12!\n" +
 	"\n" +
@@ -8363,14 +8614,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"_max_bytes\"s\n" +
 	"\rCleanupChange\x12-\n" +
 	"\acleanup\x18\x01 \x01(\v2\x13.quorate.v1.CleanupR\acleanup\x123\n" +
-	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\x86\x01\n" +
+	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\xaa\x01\n" +
 	"\tTableInfo\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12/\n" +
 	"\x06limits\x18\x03 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\bR\n" +
-	"incomplete\";\n" +
+	"incomplete\x12\"\n" +
+	"\rkeys_with_ttl\x18\x05 \x01(\x04R\vkeysWithTtl\";\n" +
 	"\tKeyFilter\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1a\n" +
 	"\bprefixes\x18\x02 \x03(\fR\bprefixes\"\xa8\x01\n" +
@@ -8382,7 +8634,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\f_incarnation\"f\n" +
 	"\x0fGetKeysResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
-	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\xde\x02\n" +
+	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\x95\x03\n" +
 	"\x10ScanTableRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x19\n" +
@@ -8393,13 +8645,37 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\a \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12$\n" +
 	"\vfrom_offset\x18\b \x01(\x04H\x02R\n" +
 	"fromOffset\x88\x01\x01\x12\x1b\n" +
-	"\tmax_bytes\x18\t \x01(\x04R\bmaxBytesB\t\n" +
+	"\tmax_bytes\x18\t \x01(\x04R\bmaxBytes\x12\x1b\n" +
+	"\tkeys_only\x18\n" +
+	" \x01(\bR\bkeysOnly\x12\x18\n" +
+	"\areverse\x18\v \x01(\bR\areverseB\t\n" +
 	"\a_to_keyB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
-	"\f_from_offset\"h\n" +
+	"\f_from_offset\"\x84\x01\n" +
 	"\x11ScanTableResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
-	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\xc8\x01\n" +
+	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\x12\x1a\n" +
+	"\breversed\x18\x03 \x01(\bR\breversed\"\xa7\x02\n" +
+	"\x11DeleteRowsRequest\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x19\n" +
+	"\bfrom_key\x18\x03 \x01(\fR\afromKey\x12(\n" +
+	"\rbefore_offset\x18\x04 \x01(\x04H\x00R\fbeforeOffset\x88\x01\x01\x12%\n" +
+	"\vincarnation\x18\x05 \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12&\n" +
+	"\fwriter_epoch\x18\x06 \x01(\x04H\x02R\vwriterEpoch\x88\x01\x01\x12!\n" +
+	"\x03ack\x18\a \x01(\x0e2\x0f.quorate.v1.AckR\x03ackB\x10\n" +
+	"\x0e_before_offsetB\x0e\n" +
+	"\f_incarnationB\x0f\n" +
+	"\r_writer_epoch\"\xe3\x01\n" +
+	"\x12DeleteRowsResponse\x12\x18\n" +
+	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12\x1e\n" +
+	"\bnext_key\x18\x02 \x01(\fH\x00R\anextKey\x88\x01\x01\x12\x1f\n" +
+	"\vnext_offset\x18\x03 \x01(\x04R\n" +
+	"nextOffset\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x1a\n" +
+	"\bposition\x18\x05 \x01(\fR\bposition\x12'\n" +
+	"\x05stamp\x18\x06 \x01(\v2\x11.quorate.v1.StampR\x05stampB\v\n" +
+	"\t_next_key\"\xc8\x01\n" +
 	"\x15SetTableLimitsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12%\n" +
@@ -8533,7 +8809,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\xd1\x0f\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\x9e\x10\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -8561,7 +8837,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x04Tail\x12\x17.quorate.v1.TailRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12B\n" +
 	"\aGetKeys\x12\x1a.quorate.v1.GetKeysRequest\x1a\x1b.quorate.v1.GetKeysResponse\x12J\n" +
 	"\tScanTable\x12\x1c.quorate.v1.ScanTableRequest\x1a\x1d.quorate.v1.ScanTableResponse0\x01\x12W\n" +
-	"\x0eSetTableLimits\x12!.quorate.v1.SetTableLimitsRequest\x1a\".quorate.v1.SetTableLimitsResponseB\x16Z\x14quorate/v1;quoratev1b\x06proto3"
+	"\x0eSetTableLimits\x12!.quorate.v1.SetTableLimitsRequest\x1a\".quorate.v1.SetTableLimitsResponse\x12K\n" +
+	"\n" +
+	"DeleteRows\x12\x1d.quorate.v1.DeleteRowsRequest\x1a\x1e.quorate.v1.DeleteRowsResponseB\x16Z\x14quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_log_proto_rawDescOnce sync.Once
@@ -8576,7 +8854,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Ack)(0),                        // 0: quorate.v1.Ack
 	(OnFull)(0),                     // 1: quorate.v1.OnFull
@@ -8677,9 +8955,11 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*GetKeysResponse)(nil),         // 96: quorate.v1.GetKeysResponse
 	(*ScanTableRequest)(nil),        // 97: quorate.v1.ScanTableRequest
 	(*ScanTableResponse)(nil),       // 98: quorate.v1.ScanTableResponse
-	(*SetTableLimitsRequest)(nil),   // 99: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 100: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 101: quorate.v1.ErrorDetail
+	(*DeleteRowsRequest)(nil),       // 99: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 100: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 101: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 102: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 103: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	12,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -8695,7 +8975,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	26,  // 10: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	19,  // 11: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	20,  // 12: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	101, // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	103, // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	18,  // 14: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	0,   // 15: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	59,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -8772,7 +9052,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	95,  // 87: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
 	85,  // 88: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
 	87,  // 89: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	101, // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	103, // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
 	7,   // 91: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
 	96,  // 92: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
 	80,  // 93: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
@@ -8794,72 +9074,76 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	76,  // 109: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
 	79,  // 110: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
 	89,  // 111: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	90,  // 112: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	92,  // 113: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	27,  // 114: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 115: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	10,  // 116: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	9,   // 117: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	78,  // 118: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	26,  // 119: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	79,  // 120: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	32,  // 121: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	34,  // 122: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	36,  // 123: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	38,  // 124: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	40,  // 125: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	42,  // 126: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	46,  // 127: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	50,  // 128: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	48,  // 129: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	44,  // 130: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	19,  // 131: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	22,  // 132: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	24,  // 133: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	54,  // 134: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	60,  // 135: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	66,  // 136: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	62,  // 137: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	72,  // 138: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	68,  // 139: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	74,  // 140: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	81,  // 141: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	82,  // 142: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	86,  // 143: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	95,  // 144: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	97,  // 145: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	99,  // 146: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	33,  // 147: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	35,  // 148: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	37,  // 149: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	39,  // 150: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	41,  // 151: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	43,  // 152: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	47,  // 153: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	51,  // 154: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	49,  // 155: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	45,  // 156: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	20,  // 157: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	23,  // 158: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	25,  // 159: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	55,  // 160: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	61,  // 161: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	67,  // 162: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	63,  // 163: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	73,  // 164: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	69,  // 165: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	75,  // 166: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	87,  // 167: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	84,  // 168: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	87,  // 169: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	96,  // 170: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	98,  // 171: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	100, // 172: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	147, // [147:173] is the sub-list for method output_type
-	121, // [121:147] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	0,   // 112: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	26,  // 113: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	90,  // 114: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	92,  // 115: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	27,  // 116: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 117: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	10,  // 118: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	9,   // 119: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	78,  // 120: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	26,  // 121: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	79,  // 122: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	32,  // 123: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	34,  // 124: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	36,  // 125: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	38,  // 126: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	40,  // 127: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	42,  // 128: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	46,  // 129: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	50,  // 130: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	48,  // 131: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	44,  // 132: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	19,  // 133: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	22,  // 134: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	24,  // 135: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	54,  // 136: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	60,  // 137: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	66,  // 138: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	62,  // 139: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	72,  // 140: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	68,  // 141: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	74,  // 142: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	81,  // 143: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	82,  // 144: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	86,  // 145: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	95,  // 146: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	97,  // 147: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	101, // 148: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	99,  // 149: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	33,  // 150: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	35,  // 151: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	37,  // 152: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	39,  // 153: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	41,  // 154: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	43,  // 155: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	47,  // 156: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	51,  // 157: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	49,  // 158: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	45,  // 159: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	20,  // 160: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	23,  // 161: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	25,  // 162: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	55,  // 163: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	61,  // 164: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	67,  // 165: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	63,  // 166: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	73,  // 167: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	69,  // 168: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	75,  // 169: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	87,  // 170: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	84,  // 171: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	87,  // 172: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	96,  // 173: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	98,  // 174: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	102, // 175: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	100, // 176: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	150, // [150:177] is the sub-list for method output_type
+	123, // [123:150] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -8922,7 +9206,9 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[88].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[89].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[92].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -8931,7 +9217,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   91,
+			NumMessages:   93,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -66,6 +66,7 @@ const (
 	LogService_GetKeys_FullMethodName         = "/quorate.v1.LogService/GetKeys"
 	LogService_ScanTable_FullMethodName       = "/quorate.v1.LogService/ScanTable"
 	LogService_SetTableLimits_FullMethodName  = "/quorate.v1.LogService/SetTableLimits"
+	LogService_DeleteRows_FullMethodName      = "/quorate.v1.LogService/DeleteRows"
 )
 
 // LogServiceClient is the client API for LogService service.
@@ -152,6 +153,9 @@ type LogServiceClient interface {
 	ScanTable(ctx context.Context, in *ScanTableRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanTableResponse], error)
 	// Replaces a table's limits.
 	SetTableLimits(ctx context.Context, in *SetTableLimitsRequest, opts ...grpc.CallOption) (*SetTableLimitsResponse, error)
+	// Deletes rows by the prefix of their keys, and appends a deletion for each. One call is one atomic step over at most
+	// 1000 keys. Needs the permissions `append` and `read`. Requires format level 14.
+	DeleteRows(ctx context.Context, in *DeleteRowsRequest, opts ...grpc.CallOption) (*DeleteRowsResponse, error)
 }
 
 type logServiceClient struct {
@@ -455,6 +459,16 @@ func (c *logServiceClient) SetTableLimits(ctx context.Context, in *SetTableLimit
 	return out, nil
 }
 
+func (c *logServiceClient) DeleteRows(ctx context.Context, in *DeleteRowsRequest, opts ...grpc.CallOption) (*DeleteRowsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteRowsResponse)
+	err := c.cc.Invoke(ctx, LogService_DeleteRows_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LogServiceServer is the server API for LogService service.
 // All implementations must embed UnimplementedLogServiceServer
 // for forward compatibility.
@@ -539,6 +553,9 @@ type LogServiceServer interface {
 	ScanTable(*ScanTableRequest, grpc.ServerStreamingServer[ScanTableResponse]) error
 	// Replaces a table's limits.
 	SetTableLimits(context.Context, *SetTableLimitsRequest) (*SetTableLimitsResponse, error)
+	// Deletes rows by the prefix of their keys, and appends a deletion for each. One call is one atomic step over at most
+	// 1000 keys. Needs the permissions `append` and `read`. Requires format level 14.
+	DeleteRows(context.Context, *DeleteRowsRequest) (*DeleteRowsResponse, error)
 	mustEmbedUnimplementedLogServiceServer()
 }
 
@@ -626,6 +643,9 @@ func (UnimplementedLogServiceServer) ScanTable(*ScanTableRequest, grpc.ServerStr
 }
 func (UnimplementedLogServiceServer) SetTableLimits(context.Context, *SetTableLimitsRequest) (*SetTableLimitsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetTableLimits not implemented")
+}
+func (UnimplementedLogServiceServer) DeleteRows(context.Context, *DeleteRowsRequest) (*DeleteRowsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteRows not implemented")
 }
 func (UnimplementedLogServiceServer) mustEmbedUnimplementedLogServiceServer() {}
 func (UnimplementedLogServiceServer) testEmbeddedByValue()                    {}
@@ -1073,6 +1093,24 @@ func _LogService_SetTableLimits_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LogService_DeleteRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteRowsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).DeleteRows(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_DeleteRows_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).DeleteRows(ctx, req.(*DeleteRowsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // LogService_ServiceDesc is the grpc.ServiceDesc for LogService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1163,6 +1201,10 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetTableLimits",
 			Handler:    _LogService_SetTableLimits_Handler,
+		},
+		{
+			MethodName: "DeleteRows",
+			Handler:    _LogService_DeleteRows_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

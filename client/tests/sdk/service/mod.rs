@@ -341,6 +341,13 @@ impl LogService for Node {
         Err(Status::unimplemented("scripted: an old node"))
     }
 
+    async fn delete_rows(
+        &self,
+        _: Request<wire::DeleteRowsRequest>,
+    ) -> Result<Response<wire::DeleteRowsResponse>, Status> {
+        Err(Status::unimplemented("scripted: an old node"))
+    }
+
     async fn set_attributes(
         &self,
         _: Request<wire::SetAttributesRequest>,

@@ -28,11 +28,12 @@ pub enum LogCommand {
     #[command(after_help = "Examples:\n  \
         quorate log create orders\n  \
         quorate log create '{tenant-7}/orders' --if-absent\n  \
+        quorate log create sessions --table --default-ttl 12h --max-age 1d\n  \
         quorate log create users --table --max-age 7d --max-table-bytes 10GiB\n\n\
         Logs with the same {tag} in their names are in the same group, so that a program can \
         append to several of them in one step.\n\n\
         A table is a log that also keeps the latest record of each key, as a row. Retention trims \
-        its records, but a row stays until its key is deleted.")]
+        its records, but a row stays until its key is deleted or expires.")]
     Create {
         /// Its name: 1 to 255 of the characters A-Z a-z 0-9 . _ - / : @ { }
         name: String,

@@ -11,8 +11,10 @@ use quorate_kit::output::units;
 #[command(after_help = "Examples:\n  \
     quorate log table-limits users\n  \
     quorate log table-limits users --max-table-bytes 20GiB\n  \
+    quorate log table-limits sessions --default-ttl 12h\n  \
     quorate log table-limits users --unset max-table-bytes\n\n\
-    Limits that you don't name stay as they are. No limit removes a row: a table that is too large \
+    Limits that you don't name stay as they are. Only --default-ttl removes rows, including \
+    those that are older already. A table that is too large \
     only refuses to grow. The log's records have their own limits; see quorate log retention.")]
 pub struct SetTableLimitsArgs {
     /// The table's name
@@ -23,6 +25,9 @@ pub struct SetTableLimitsArgs {
     /// Return this limit to its default; can be repeated
     #[arg(long, value_enum, value_name = "LIMIT")]
     pub unset: Vec<TableLimit>,
+    /// On a terminal, don't ask before a shorter --default-ttl expires existing rows
+    #[arg(long)]
+    pub yes: bool,
 }
 
 /// Limits of a table.
@@ -35,12 +40,16 @@ pub struct TableLimitsArgs {
     /// Remember deleted keys for this long, for programs that scan the table by offset [default: 1d]
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration_or_zero)]
     pub keep_deletions: Option<Duration>,
+    /// Rows expire this long after their last put, unless that has its own --ttl [default: never]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
+    pub default_ttl: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TableLimit {
     MaxTableBytes,
     KeepDeletions,
+    DefaultTtl,
 }
 
 impl TableLimitsArgs {

@@ -104,6 +104,9 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
         }
     })?;
     let mode = views::cursor::find(&client, log, cursor).await?.as_ref().map(CursorMode::of);
+    if mode.is_none() {
+        super::table::note_trimmed_rows(&client, log, output).await;
+    }
     let worker = args.worker.clone().unwrap_or_else(worker_name);
     let mut consume = client.consume(log, cursor).worker(&worker).lease(args.lease);
     consume = consume.start_at(args.start).on_missed(move |missed| {

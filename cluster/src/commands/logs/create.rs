@@ -51,13 +51,19 @@ async fn create_table(
         retention,
         limits: limits.over(TableLimits::default()),
     };
-    let answer = client.create_table(name, &options).await.map_err(|error| match error.kind() {
+    let created = match limits.default_ttl {
+        Some(ttl) => client.create_table_with_ttl(name, &options, ttl).await,
+        None => client.create_table(name, &options).await,
+    };
+    let answer = created.map_err(|error| match error.kind() {
         ErrorKind::LogExists if options.if_absent => {
             Failure::from(error).advise("choose another name: an existing log can't become a table")
         }
         _ => error.into(),
     })?;
-    if !answer.created && !tables::has_limits(&answer.log, limits) {
+    if answer.created {
+        tables::note_retention(&answer.log, output);
+    } else if !tables::has_limits(&answer.log, limits) {
         let own = tables::limits_text(&answer.log);
         output.note(&format!("the existing table keeps its own limits: {own}"));
     }

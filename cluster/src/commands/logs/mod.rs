@@ -30,7 +30,9 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
     match command {
         LogCommand::Create { name, if_absent, read_level, retention, table, table_limits } => {
             if table_limits.any() && !table {
-                return Err(Failure::usage("--max-table-bytes and --keep-deletions need --table"));
+                return Err(Failure::usage(
+                    "--max-table-bytes, --keep-deletions and --default-ttl need --table",
+                ));
             }
             let options = LogOptions {
                 if_absent: *if_absent,

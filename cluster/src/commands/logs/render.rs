@@ -31,7 +31,7 @@ pub(super) fn table(logs: &[LogInfo]) -> Table {
             log.start_offset.into(),
             log.next_offset.into(),
             records(log).into(),
-            units::bytes(log.stored_bytes).into(),
+            units::bytes(log.total_bytes()).into(),
             log.writer_epoch.map_or("-".into(), Cell::from),
             units::timestamp(log.last_timestamp_ms).into(),
         ];
@@ -67,7 +67,7 @@ pub(super) fn text(log: &LogInfo) -> String {
         ("records", units::grouped(records(log))),
         ("first offset", first),
         ("next offset", log.next_offset.to_string()),
-        ("size", units::bytes(log.stored_bytes)),
+        ("size", units::bytes(log.total_bytes())),
         ("writer epoch", epoch),
         ("producers", units::grouped(log.producers)),
         ("read level", log.read_level.as_ref().map_or("linearizable (default)".into(), level)),
@@ -179,8 +179,13 @@ partial       catching up; its cursors may lag
             keep_deletions_ms: Some(86_400_000),
             ..Default::default()
         };
-        let rows =
-            wire::TableInfo { keys: 1200, bytes: 2048, limits: Some(limits), incomplete: true };
+        let rows = wire::TableInfo {
+            keys: 1200,
+            bytes: 2048,
+            limits: Some(limits),
+            incomplete: true,
+            keys_with_ttl: 0,
+        };
         let users = LogInfo { table: Some(rows), ..log() };
         let want = "\
 table         1,200 keys, 2.00 KiB; incomplete: this copy still lacks rows

@@ -112,6 +112,9 @@ pub(super) async fn run(
         true => client.preview_retention_policy(name, &asked).await?,
         false => client.set_retention_policy(name, new.as_ref(), Some(log.incarnation)).await?,
     };
+    if !dry_run {
+        super::tables::note_retention(&log, output);
+    }
     let (go, removed) = (first_kept_offset.saturating_sub(log.start_offset), removed(old, new));
     let document = serde_json::json!({
         "log": LogView::of(&log),

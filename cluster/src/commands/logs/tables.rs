@@ -1,7 +1,13 @@
 //! `quorate log table-limits`, and how `quorate log` shows a table.
 
+use std::{
+    io::{self, IsTerminal},
+    time::Duration,
+};
+
 use quorate_client::{Client, Consistency, LogInfo, table::TableLimits};
 use quorate_kit::{
+    confirm,
     exit::Failure,
     output::{Output, units},
     views::log::LogView,
@@ -12,7 +18,45 @@ use crate::args::{SetTableLimitsArgs, TableLimit, TableLimitsArgs};
 /// Whether the table has all the given limits.
 pub(super) fn has_limits(log: &LogInfo, given: TableLimitsArgs) -> bool {
     let own = limits(log);
-    given.over(own) == own
+    given.over(own) == own && given.default_ttl.is_none_or(|ttl| default_ttl(log) == Some(ttl))
+}
+
+fn default_ttl(log: &LogInfo) -> Option<Duration> {
+    log.default_ttl_ms().map(Duration::from_millis)
+}
+
+/// What people may not expect of a table's retention, or of its absence.
+pub(super) fn note_retention(log: &LogInfo, output: Output) {
+    if log.table.is_none() {
+        return;
+    }
+    if log.retention.is_none() {
+        output.note("the table's log keeps every old value; quorate log retention limits that");
+    } else if default_ttl(log).is_none() {
+        output.note(
+            "retention trims old records, but rows stay; quorate log table-limits \
+             --default-ttl makes them expire",
+        );
+    }
+}
+
+/// Says that a shorter default applies to existing rows, and on a terminal asks first.
+fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Result<(), Failure> {
+    let rows = log.table.as_ref().map_or(0, |table| table.keys.saturating_sub(table.keys_with_ttl));
+    if rows == 0 || default_ttl(log).is_some_and(|old| old <= ttl) {
+        return Ok(());
+    }
+    output.note(&format!(
+        "existing rows that are older than {} expire at once (at most {})",
+        units::duration(ttl),
+        units::grouped(rows)
+    ));
+    match !yes && io::stdin().is_terminal() {
+        true => {
+            confirm::ask(&format!("Set the time to live of {}?", log.name), "nothing was changed")
+        }
+        false => Ok(()),
+    }
 }
 
 fn limits(log: &LogInfo) -> TableLimits {
@@ -28,7 +72,10 @@ pub(super) fn limits_text(log: &LogInfo) -> String {
         true => "; may forget deletions at once".to_owned(),
         false => format!("; remembers deletions for {}", units::duration(time)),
     });
-    size.unwrap_or_else(|| "no limit on size".into()) + &kept.unwrap_or_default()
+    let ttl = default_ttl(log).map(|ttl| format!("; rows expire after {}", units::duration(ttl)));
+    size.unwrap_or_else(|| "no limit on size".into())
+        + &kept.unwrap_or_default()
+        + &ttl.unwrap_or_default()
 }
 
 /// For people: `1,200 keys`. `None` unless the log is a table.
@@ -53,7 +100,7 @@ pub(super) async fn run(
     args: &SetTableLimitsArgs,
     output: Output,
 ) -> Result<(), Failure> {
-    let SetTableLimitsArgs { name, limits: given, unset } = args;
+    let SetTableLimitsArgs { name, limits: given, unset, yes } = args;
     let both = |option: &str| Failure::usage(format!("{option} is both set and unset"));
     let unset_bytes = unset.contains(&TableLimit::MaxTableBytes);
     let unset_deletions = unset.contains(&TableLimit::KeepDeletions);
@@ -63,10 +110,17 @@ pub(super) async fn run(
     if unset_deletions && given.keep_deletions.is_some() {
         return Err(both("--keep-deletions"));
     }
+    let unset_ttl = unset.contains(&TableLimit::DefaultTtl);
+    if unset_ttl && given.default_ttl.is_some() {
+        return Err(both("--default-ttl"));
+    }
     let (mut log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
     if log.table.is_none() {
         return Err(Failure::refused(format!("the log {name} is not a table"))
             .advise("quorate log retention sets the limits of its records"));
+    }
+    if let Some(ttl) = given.default_ttl {
+        confirm_ttl(&log, ttl, *yes, output)?;
     }
     if given.any() || !unset.is_empty() {
         let old = limits(&log);
@@ -75,6 +129,10 @@ pub(super) async fn run(
             keep_deletions: old.keep_deletions.filter(|_| !unset_deletions),
         };
         log = client.set_table_limits(name, &given.over(kept), Some(log.incarnation)).await?;
+    }
+    // This comes last, so that a command with an invalid limit deletes no row.
+    if unset_ttl || given.default_ttl.is_some() {
+        log = client.set_default_ttl(name, given.default_ttl, Some(log.incarnation)).await?;
     }
     output.answer(&LogView::of(&log), || format!("{name}: {}\n", limits_text(&log)))
 }

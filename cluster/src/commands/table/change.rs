@@ -4,7 +4,8 @@ use std::{ffi::OsStr, io::Read as _, os::unix::ffi::OsStrExt, path::Path};
 
 use bytes::Bytes;
 use quorate_client::{
-    AppendOptions, Client, Effect, Error, MAX_RECORD_BYTES, Record, table::Write,
+    AppendOptions, Appended, Effect, Error, ErrorKind, MAX_RECORD_BYTES, Record,
+    table::{Expect, Table, Write},
 };
 use quorate_kit::{
     exit::Failure,
@@ -12,6 +13,7 @@ use quorate_kit::{
     options::Global,
     output::{Output, units},
     sdk,
+    ttl::Ttl,
 };
 
 use super::{partitions, quoted};
@@ -24,7 +26,7 @@ use crate::args::{ChangeArgs, DeleteKeyArgs, PutArgs};
 pub async fn put(args: &PutArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let key = args.change.key_form.bytes(&args.change.row_key)?;
     let value = value(&args.value, output).await?;
-    commit(&args.change, key, Some(value), global, output).await
+    commit(&args.change, key, Some(Put { value, ttl: args.ttl }), global, output).await
 }
 
 /// Runs `quorate delete-key`.
@@ -33,6 +35,9 @@ pub async fn put(args: &PutArgs, global: &Global, output: Output) -> Result<(), 
 /// The cluster refuses it.
 pub async fn delete(args: &DeleteKeyArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let key = args.change.key_form.bytes(&args.change.row_key)?;
+    if args.prefix {
+        return super::prefix::delete(args, key, global, output).await;
+    }
     commit(&args.change, key, None, global, output).await
 }
 
@@ -60,32 +65,91 @@ async fn value(argument: &OsStr, output: Output) -> Result<Bytes, Failure> {
     Ok(value.into())
 }
 
-/// Writes the row, or deletes it if there is no `value`.
+/// What a put writes.
+struct Put {
+    value: Bytes,
+    ttl: Option<Ttl>,
+}
+
+/// The condition on the command line.
+pub(super) fn condition(args: &ChangeArgs) -> Option<Expect> {
+    let presence = args.if_present.then_some(Expect::PRESENT);
+    args.if_offset.map(Expect::Offset).or(presence).or(args.if_absent.then_some(Expect::Absent))
+}
+
+/// A write without records.
+fn begin(table: &Table, args: &ChangeArgs, key: &Bytes, expect: Option<Expect>) -> Write {
+    let write = table.write().options(AppendOptions {
+        writer_epoch: args.writer_epoch,
+        incarnation: args.if_incarnation,
+        ..AppendOptions::default()
+    });
+    expect.into_iter().fold(write, |write, expect| write.expect(key.clone(), expect))
+}
+
+/// Deletes a key, and returns whether it had a row. Only a condition reveals that, so it is unknown
+/// to a caller that may not read, and while other writers keep changing the key.
+async fn delete_row(
+    table: &Table,
+    args: &ChangeArgs,
+    key: &Bytes,
+) -> Result<(Appended, Option<bool>), Error> {
+    let attempt = |expect: Option<Expect>| async move {
+        let write =
+            begin(table, args, key, expect).delete_with_headers(key.clone(), args.headers.clone());
+        let had_row = expect.map(|expect| expect != Expect::Absent);
+        write.commit().await.map(|appended| (appended, had_row))
+    };
+    if condition(args).is_none() {
+        for guess in [Expect::PRESENT, Expect::Absent] {
+            match attempt(Some(guess)).await {
+                Err(error) if error.effect() == Effect::None => match error.kind() {
+                    ErrorKind::KeyMismatch => {}
+                    ErrorKind::NotAllowed | ErrorKind::Unsupported => break,
+                    _ => return Err(error),
+                },
+                result => return result,
+            }
+        }
+    }
+    attempt(condition(args)).await
+}
+
+/// Makes the change in one log. The result is that of [`delete_row`].
+async fn write_to(
+    table: &Table,
+    args: &ChangeArgs,
+    key: &Bytes,
+    put: Option<&Put>,
+) -> Result<(Appended, Option<bool>), Error> {
+    let Some(Put { value, ttl }) = put else { return delete_row(table, args, key).await };
+    let write = Ttl::set(begin(table, args, key, condition(args)), *ttl);
+    let record =
+        Record { key: Some(key.clone()), value: value.clone(), headers: args.headers.clone() };
+    Ok((write.put_record(record).commit().await?, None))
+}
+
+/// Writes the row, or deletes it if there is no `put`.
 async fn commit(
     args: &ChangeArgs,
     key: Bytes,
-    value: Option<Bytes>,
+    put: Option<Put>,
     global: &Global,
     output: Output,
 ) -> Result<(), Failure> {
     let client = sdk::client(global)?.with_acknowledgement(args.ack.into());
-    let logs = partitions::logs(&client, args, &key, value.is_none()).await?;
+    let deletes = put.is_none();
+    let logs = partitions::logs(&client, args, &key, deletes).await?;
     let (log, earlier) = logs.split_last().expect("a change has at least one log");
-    let commit_to = |position: usize| {
-        let write = write_to(&client, &logs[position], args, key.clone(), value.clone());
-        let done = &logs[..position];
-        async move { write.commit().await.map_err(|error| partitions::after(done, failure(error))) }
-    };
-    for position in 0..earlier.len() {
-        commit_to(position).await?;
+    for (position, log) in earlier.iter().enumerate() {
+        let written = write_to(&client.table(log), args, &key, put.as_ref()).await;
+        written.map_err(|error| partitions::after(&logs[..position], failure(error)))?;
     }
-    let committed = commit_to(earlier.len()).await;
+    let written = write_to(&client.table(log), args, &key, put.as_ref()).await;
     client.close().await;
-    let appended = committed?;
-    let done = match value {
-        Some(_) => format!("put {} into {}", quoted(&key), logs.join(", and into ")),
-        None => format!("deleted {} from {}", quoted(&key), logs.join(", and from ")),
-    };
+    let (appended, had_row) =
+        written.map_err(|error| partitions::after(earlier, failure(error)))?;
+    let shown = quoted(&key);
     let mut document = serde_json::json!({
         "log": log,
         "offset": appended.first_offset,
@@ -96,34 +160,15 @@ async fn commit(
     if !earlier.is_empty() {
         document["other_logs"] = serde_json::json!(earlier);
     }
-    output.answer_verbatim(&document, || format!("{done} at offset {}\n", appended.first_offset))
-}
-
-/// The change with its conditions, for one log.
-fn write_to(
-    client: &Client,
-    log: &str,
-    args: &ChangeArgs,
-    key: Bytes,
-    value: Option<Bytes>,
-) -> Write {
-    let options = AppendOptions {
-        writer_epoch: args.writer_epoch,
-        incarnation: args.if_incarnation,
-        ..AppendOptions::default()
+    if deletes {
+        document["had_row"] = had_row.into();
+    }
+    let done = match had_row {
+        Some(false) => format!("{} had no row for {shown}; appended a deletion to {log}", args.log),
+        _ if deletes => format!("deleted {shown} from {}", logs.join(", and from ")),
+        _ => format!("put {shown} into {}", logs.join(", and into ")),
     };
-    let mut write = client.table(log).write().options(options);
-    if let Some(offset) = args.if_offset {
-        write = write.if_offset(key.clone(), offset);
-    }
-    if args.if_absent {
-        write = write.if_absent(key.clone());
-    }
-    let headers = args.headers.clone();
-    match value {
-        Some(value) => write.put_record(Record { key: Some(key), value, headers }),
-        None => write.delete_with_headers(key, headers),
-    }
+    output.answer_verbatim(&document, || format!("{done} at offset {}\n", appended.first_offset))
 }
 
 fn failure(error: Error) -> Failure {

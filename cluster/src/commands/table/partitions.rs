@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_client::{
     Client, Consistency, Error,
-    table::{Expect, Row},
+    table::Row,
     topic::{KeyChange, Lookup, log_name},
 };
 use quorate_kit::{exit::Failure, output::Output};
@@ -84,7 +84,7 @@ pub(super) async fn logs(
     let change = KeyChange {
         key: key.clone(),
         deletes,
-        expect: args.if_offset.map(Expect::Offset).or(args.if_absent.then_some(Expect::Absent)),
+        expect: super::change::condition(args),
         incarnation: args.if_incarnation,
         needs_one_log: args.writer_epoch.is_some(),
     };

@@ -42,6 +42,9 @@ pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), 
     let keys = args.keys.iter().map(|key| args.key_form.bytes(key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let (client, consistency) = open(&args.source, global)?;
+    if args.history {
+        return super::history::run(&client, args, &keys, &consistency, output).await;
+    }
     let found = partitions::rows(&client, args, &keys, &consistency, output).await?;
     let present: BTreeSet<Bytes> = found.rows.iter().map(|row| row.key.clone()).collect();
     let for_terminal = args.format.is_none() && !output.is_json() && io::stdout().is_terminal();
@@ -98,11 +101,17 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
         if let Some(limit) = args.limit {
             scan = scan.max_rows(limit);
         }
+        if args.keys_only {
+            scan = scan.keys_only();
+        }
+        if args.reverse {
+            scan = scan.reverse();
+        }
         let scanner = scan.open().await?;
         if args.source.header {
             remark_header(scanner.header(), Some(scanner.endpoint()), output);
         }
-        print_rows(scanner, &mut writer).await
+        print_rows(scanner, args, &mut writer).await
     };
     // The rows before an error are valid, and are printed.
     writer.flush()?;
@@ -118,22 +127,27 @@ fn open(source: &RowSource, global: &Global) -> Result<(Client, Consistency), Fa
     Ok((client, required(source.consistency, source.bookmark)))
 }
 
-async fn print_rows(mut scanner: Scanner, writer: &mut RecordWriter<File>) -> Result<(), Failure> {
+async fn print_rows(
+    mut scanner: Scanner,
+    args: &ScanArgs,
+    writer: &mut RecordWriter<File>,
+) -> Result<(), Failure> {
     let mut last_key: Option<Bytes> = None;
     loop {
         match (scanner.next().await, last_key) {
             (Ok(Some(row)), _) => {
                 last_key = Some(row.key.clone());
-                writer.row(row)?;
+                if args.keys_only { writer.key(&row)? } else { writer.row(row)? }
             }
             (Ok(None), _) => return Ok(()),
             (Err(error), None) => return Err(error.into()),
             (Err(error), Some(key)) => {
                 let (rows, key) = (units::grouped(writer.written()), quoted(&key));
                 let failure = Failure::from(error).at(format!("after {rows} rows, at key {key}"));
-                return Err(failure.advise(
-                    "scan again; --from with that key gives the remaining rows, from a later state",
-                ));
+                let bound = if args.reverse { "--to" } else { "--from" };
+                return Err(failure.advise(format!(
+                    "scan again; {bound} with that key gives the remaining rows, from a later state"
+                )));
             }
         }
     }

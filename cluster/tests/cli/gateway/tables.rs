@@ -48,7 +48,8 @@ fn limits_change_only_if_they_are_named() {
     set("PUT", TABLE, json!({ "keep_deletions_ms": 60_000 })).with(200);
     assert_eq!(
         set("PUT", TABLE, json!({})).with(200)["table"],
-        json!({ "keys": 0, "bytes": 0, "max_bytes": 50, "keep_deletions_ms": 60_000, "incomplete": false })
+        json!({ "keys": 0, "bytes": 0, "max_bytes": 50, "keep_deletions_ms": 60_000, "incomplete": false,
+            "default_ttl_ms": null, "keys_with_ttl": 0 })
     );
     let large = "v".repeat(60);
     assert_eq!(row(&gateway, "PUT", "k", &[], &large).with(507)["kind"], "TABLE_FULL");
@@ -126,7 +127,7 @@ fn an_etag_names_one_version_of_one_table() {
     assert_eq!(row(&gateway, "GET", "%ff", &[("if-none-match", &first)], "").body, b"2");
     for wrong in [
         &[("if-match", "")][..],
-        &[("if-match", "*")],
+        &[("if-match", "*"), ("if-none-match", "*")],
         &[("if-none-match", &first)],
         &[old[0], absent[0]],
         &[old[0], ("quorate-incarnation", "1")],
@@ -205,4 +206,50 @@ fn a_key_condition_guards_all_parts_of_an_atomic_append() {
         .with(400);
     append(json!([{ "key_base64": "YQ==", "offset": 0 }])).with(200);
     assert_eq!(gateway.values("%7Bb%7D:l"), ["x", "x"]);
+}
+
+#[test]
+fn keys_expire_and_are_deleted_by_prefix() {
+    let (cluster, gateway) = with_table();
+    for key in ["a/1&ttl=never", "a/2&ttl=1h", "b&ttl=1h", "own&ttl=1ms", "default"] {
+        row(&gateway, "PUT", key, &[], "v").with(200);
+    }
+    for wrong in ["k&ttl=0s", "k&ttl=30", "k&ttl=soon"] {
+        row(&gateway, "PUT", wrong, &[], "v").with(400);
+    }
+    gateway.send("PATCH", TABLE, &[], br#"{"table": {"default_ttl_ms": 1}}"#).with(200);
+    cluster.wait("expiry", |_| gateway.get(TABLE).with(200)["table"]["keys"] == 3);
+    let scan = format!("{TABLE}/rows?reverse=true&keys_only=true&limit=2");
+    let first = gateway.get(&scan).with(200);
+    let second =
+        gateway.get(&format!("{scan}&page={}", first["next_page"].as_str().unwrap())).with(200);
+    let rows = [&first, &second].into_iter().flat_map(|page| page["rows"].as_array().unwrap());
+    let rows: Value = rows.map(|row| json!([row["key"], row["ttl_ms"], row["value"]])).collect();
+    assert_eq!(rows, json!([["b", 3_600_000, null], ["a/2", 3_600_000, null], ["a/1", 0, null]]));
+
+    let delete = |query| gateway.send("DELETE", &format!("{TABLE}/rows{query}"), &[], b"");
+    for wrong in ["", "?prefix=", "?prefix=a&all=true"] {
+        delete(wrong).with(400);
+    }
+    assert_eq!(delete("?prefix=a/").with(200)["deleted"], 2);
+    assert_eq!(delete("?all=true").with(200)["deleted"], 1);
+}
+
+#[test]
+fn a_write_can_require_any_row_also_of_a_table_that_it_does_not_change() {
+    let (cluster, gateway) = with_table();
+    gateway.send("PUT", "/v1/logs/l", &[], b"").with(201);
+    let guarded = |offset: Value| {
+        let guard = json!({ "log": "t/u", "keys": [{ "key": "k", "offset": offset }] });
+        let body = json!({ "parts": [guard, { "log": "l", "records": ["x"] }] });
+        gateway.send("POST", "/v1/appends", &[], body.to_string().as_bytes())
+    };
+    row(&gateway, "PUT", "k", &[("if-match", "*")], "1").with(412);
+    guarded(json!("any")).with(412);
+    row(&gateway, "PUT", "k", &[], "1").with(200);
+    guarded(json!(0)).with(200);
+    row(&gateway, "PUT", "k", &[("if-match", "*")], "2").with(200);
+    guarded(json!(0)).with(412);
+    guarded(json!("any")).with(200);
+    assert_eq!((cluster.next_offset("t/u"), cluster.next_offset("l")), (2, 2));
 }

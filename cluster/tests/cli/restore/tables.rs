@@ -115,3 +115,23 @@ fn a_survivor_supplies_the_rows() {
         assert_eq!(TestTable(&new, name).rows(), rows, "{name}");
     }
 }
+
+#[test]
+fn times_to_live_return_with_rows_and_with_records() {
+    let cluster = Cluster::of(1);
+    for line in [
+        "log create t --table --default-ttl 1h",
+        "put t a 1 --ttl 2h",
+        "put t b 1",
+        "put t c 1 --ttl never",
+        "log trim t --before 2",
+    ] {
+        ok(&cluster, line);
+    }
+    document(&cluster, &format!("{} --prefix r/", archive(&cluster)));
+    let copy = TestTable(&cluster, "r/t");
+    assert_eq!(copy.info(), TestTable(&cluster, "t").info());
+    assert_eq!(document(&cluster, "get r/t a"), document(&cluster, "get t a"));
+    ok(&cluster, "log table-limits r/t --default-ttl 1ms --yes");
+    cluster.wait("expiry", |_| copy.words() == "a=1 c=1");
+}

@@ -357,6 +357,7 @@ impl Access {
             **command,
             Command::Append(_)
                 | Command::Step { .. }
+                | Command::DeleteRows(_)
                 | Command::CopyLogs(_)
                 | Command::MirrorLogs(_)
         ) {

@@ -60,6 +60,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::Undecodable(_)
         | Refused::BadCopy { .. }
         | Refused::NoTable(_)
+        | Refused::TtlWithoutTable(_)
         | Refused::BadKey { .. }
         | Refused::TooManyArchives { .. }
         | Refused::TooManyLinks { .. }

@@ -13,6 +13,7 @@ use quorate_state_machine::{
     outcome::{LogDescription, Refused},
     planted,
     store::ReadView,
+    table::after_prefix,
     types::Offset,
 };
 use tokio::sync::mpsc;
@@ -117,12 +118,8 @@ struct Progress {
     next: Next,
     rows_left: u64,
     bytes_left: u64,
-}
-
-/// The first key that sorts after all keys with this prefix, if there is one.
-fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
-    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    Some([&prefix[..last], &[prefix[last] + 1]].concat())
+    keys_only: bool,
+    reverse: bool,
 }
 
 impl Progress {
@@ -134,8 +131,13 @@ impl Progress {
             limits::check_table_key(bound.get(1..).unwrap_or_default())?;
         }
         let next = match request.from_offset {
-            Some(_) if !prefix.is_empty() || !from_key.is_empty() || to_key.is_some() => {
-                let why = "a scan by offset can't have `prefix`, `from_key` or `to_key`";
+            Some(_)
+                if !prefix.is_empty()
+                    || !from_key.is_empty()
+                    || to_key.is_some()
+                    || request.reverse =>
+            {
+                let why = "a scan by offset can't have `prefix`, `from_key`, `to_key` or `reverse`";
                 return Err(ApiError::invalid(why));
             }
             Some(offset) => Next::Offset(Offset(offset)),
@@ -145,7 +147,13 @@ impl Progress {
             }
         };
         let [rows_left, bytes_left] = [request.max_rows, request.max_bytes].map(or_unlimited);
-        Ok(Self { next, rows_left, bytes_left })
+        Ok(Self {
+            next,
+            rows_left,
+            bytes_left,
+            keys_only: request.keys_only,
+            reverse: request.reverse,
+        })
     }
 
     fn is_done(&self) -> bool {
@@ -158,6 +166,11 @@ impl Progress {
         let bytes = self.bytes_left.clamp(16 * 1024, MESSAGE_BYTES as u64) as usize;
         let most = (usize::try_from(self.rows_left.max(64)).unwrap_or(usize::MAX), bytes);
         let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {
+            Next::Key { from, to } if self.reverse => {
+                let mut page = state.rows_in_reverse(log, (&from, to.as_deref()), most)?;
+                page.rows.retain(|row| !row.deleted);
+                (page.rows, page.next.map(|to| Next::Key { from, to: Some(to) }))
+            }
             Next::Key { from, to } => {
                 let mut page = state.rows(log, (&from, to.as_deref()), most)?;
                 page.rows.retain(|row| !row.deleted);
@@ -178,7 +191,14 @@ impl Progress {
         });
         (self.next, self.rows_left) =
             (next.unwrap_or(Next::End), self.rows_left - rows.len() as u64);
-        rows.into_iter().map(wire_row).collect()
+        let mut rows = rows.into_iter().map(wire_row).collect::<Result<Vec<_>, _>>()?;
+        if self.keys_only {
+            for record in rows.iter_mut().filter_map(|row| row.record.as_mut()) {
+                record.value.clear();
+                record.headers.clear();
+            }
+        }
+        Ok(rows)
     }
 }
 
@@ -206,7 +226,7 @@ pub(in crate::api) async fn scan(
         let later = replica.group().view()?.log(&log.name)?;
         header.next_offset = later.map_or(header.next_offset, |log| log.next_offset.0);
     }
-    let first = ScanTableResponse { header: Some(header.clone()), rows };
+    let first = ScanTableResponse { header: Some(header.clone()), rows, reversed: request.reverse };
     let (sender, receiver) = mpsc::channel(AHEAD);
     runtime::spawn(async move {
         let rest = async {
@@ -222,7 +242,8 @@ pub(in crate::api) async fn scan(
                 }
                 check_running(&context, &replica, &credentials, &request)?;
                 let rows = runtime::in_place(|| progress.step(&view.state, &log))?;
-                message = (!rows.is_empty()).then_some(ScanTableResponse { header: None, rows });
+                message =
+                    (!rows.is_empty()).then_some(ScanTableResponse { rows, ..Default::default() });
             }
         };
         let ended = tokio::select! {

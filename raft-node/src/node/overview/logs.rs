@@ -35,6 +35,7 @@ pub(super) struct Log {
     pub records_per_s: Option<f64>,
     /// From the mean size of its records.
     pub bytes_per_s: Option<f64>,
+    /// Of its records, and of a table's rows.
     pub bytes: u64,
     pub records: u64,
     /// Empty without limits.
@@ -88,7 +89,7 @@ impl Rates {
                     name: log.name.clone(),
                     records_per_s: rate.map(tenths),
                     bytes_per_s: rate.map(|rate| tenths(rate * size)),
-                    bytes: log.stored_bytes,
+                    bytes: log.total_bytes(),
                     records,
                     retention: log.retention.as_ref().map(in_words).unwrap_or_default(),
                     cursors: activity.cursors,

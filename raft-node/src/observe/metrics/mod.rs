@@ -68,6 +68,7 @@ impl Metrics {
             Name::ApplyBatchEntries,
             Name::ReadRounds,
             Name::RetentionRecords,
+            Name::TableExpired,
             Name::RetentionBytes,
         ] {
             self.series.get(name, group.into());

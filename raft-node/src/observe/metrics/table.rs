@@ -141,6 +141,14 @@ table! {
         "Records that retention removed while this node was the leader; trims are not counted";
     RetentionBytes: Counter "quorate_retention_removed" Bytes ["group"]
         "Bytes of records that retention removed while this node was the leader";
+    TableKeys: Gauge "quorate_table_keys" None ["group"]
+        "Rows in the group's tables; only on the leader, which measures at most 10,000 tables";
+    TableRows: Gauge "quorate_table_rows" Bytes ["group"]
+        "Size of those rows. Retention and trims don't free it";
+    TableFullest: Gauge "quorate_table_fullest_ratio" None ["group"]
+        "The highest share of its limit on bytes or keys that one of those tables uses. At 1, it can't grow";
+    TableExpired: Counter "quorate_table_expired_keys" None ["group"]
+        "Rows that expired while this node was the leader";
     ArchiveExposure: Gauge "quorate_archive_exposure" Seconds ["archive"]
         "Everything acknowledged longer ago than this is in the archive or in a gap; grows between the archiver's reports; archive is its name; only on the leader of group 0";
     ArchiveExposureLimit: Gauge "quorate_archive_exposure_limit" Seconds ["archive"]

@@ -88,7 +88,7 @@ impl Log {
             trimmed_on_request: 0,
             cursors: Vec::new(),
             offsets: info.start_offset..info.next_offset,
-            bytes: info.stored_bytes,
+            bytes: info.total_bytes(),
             spans: BTreeMap::new(),
             salvaged: false,
             gaps: Vec::new(),

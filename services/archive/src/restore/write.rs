@@ -76,6 +76,8 @@ pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<
         }
     }
     writer.finish(plan).await?;
+    let unfinished = plan.logs.iter().filter(|log| log.stage != Stage::Finished);
+    writer.copied.bytes += unfinished.filter_map(|log| Some(log.info.table?.bytes)).sum::<u64>();
     Ok(Copied { seconds: start.elapsed().as_secs_f64(), ..writer.copied })
 }
 

@@ -85,12 +85,14 @@ pub fn expected(call: &Call) -> Result<(Option<Expect>, Option<u64>), Problem> {
     };
     let absent = call.filled_header(IF_NONE_MATCH, absent)?;
     let incarnation = call.incarnation()?;
-    let Some(tag) = call.filled_header(IF_MATCH, ETag::from_str)? else {
+    let tag_or_any = |text: &str| (text != "*").then(|| text.parse::<ETag>()).transpose();
+    let Some(tag) = call.filled_header(IF_MATCH, tag_or_any)? else {
         return Ok((absent, incarnation));
     };
     if absent.is_some() {
         return Err(Problem::invalid("If-Match can't be combined with If-None-Match"));
     }
+    let Some(tag) = tag else { return Ok((Some(Expect::PRESENT), incarnation)) };
     if incarnation.is_some_and(|incarnation| incarnation != tag.incarnation) {
         return Err(Problem::invalid("If-Match and Quorate-Incarnation name different tables"));
     }

@@ -7,7 +7,10 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
-use quorate_client::{AppendOptions, BatchBuilder, Client, Record, topic::KeyChange};
+use quorate_client::{
+    AppendOptions, BatchBuilder, Client, Record, RecordDetails, topic::KeyChange,
+};
+use quorate_kit::ttl::Ttl;
 use quorate_proto::{refusals::Refusal, v1 as wire};
 
 use super::{
@@ -28,6 +31,7 @@ use crate::{
 
 const ROW: &str = "/v1/logs/{name}/row";
 const WRITE_QUERY: &[&str] = &["key", "partition", "ack", "receipt"];
+const PUT_QUERY: &[&str] = &["key", "partition", "ttl", "ack", "receipt"];
 const WRITE_HEADERS: &[&str] = &[
     IF_MATCH,
     IF_NONE_MATCH,
@@ -43,7 +47,7 @@ pub const OPERATIONS: &[Operation] = &[
     Operation::new("GET", ROW, |i| Box::pin(get(i)))
         .query(&["key", "partition", "max_staleness", "bookmark"])
         .headers(&[IF_MATCH, IF_NONE_MATCH, POSITION, INCARNATION]),
-    Operation::new("PUT", ROW, |i| Box::pin(put(i))).query(WRITE_QUERY).headers(WRITE_HEADERS),
+    Operation::new("PUT", ROW, |i| Box::pin(put(i))).query(PUT_QUERY).headers(WRITE_HEADERS),
     Operation::new("DELETE", ROW, |i| Box::pin(delete(i)))
         .query(WRITE_QUERY)
         .headers(WRITE_HEADERS),
@@ -54,6 +58,15 @@ fn key(call: &Call) -> Result<Bytes, Problem> {
         Problem::invalid("the parameter key is missing")
             .advise("add ?key=KEY, percent-encoded; ?key= is the empty key")
     })
+}
+
+/// As in a record. An answer has no place for a warning, so a number needs its unit.
+fn ttl_ms(text: &str) -> Result<u64, String> {
+    match Ttl::parse(text)? {
+        _ if text.trim().parse::<f64>().is_ok() => Err("it needs a unit, such as 30s".into()),
+        Ttl::After(ttl) => Ok(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1)),
+        Ttl::Never => Ok(0),
+    }
 }
 
 /// Sends the value of a key.
@@ -136,7 +149,11 @@ async fn write(
     let (repeatable, has_row) = (options.producer.is_some(), value.is_some());
     let mut batch = BatchBuilder::new();
     let pushed = match value {
-        Some(value) => batch.push(Record::new(value).with_key(key.clone())),
+        Some(value) => {
+            let mut details = RecordDetails::default();
+            details.ttl_ms = call.query("ttl", ttl_ms)?;
+            batch.push_detailed(Record::new(value).with_key(key.clone()), &details)
+        }
         None => batch.push_deletion(key.clone()),
     };
     let batch = pushed.and_then(|()| batch.build()).map_err(|error| refused(&error, ""))?;

@@ -25,7 +25,17 @@ pub const OPERATIONS: &[Operation] = &[
         .query(&["partition", "max_staleness", "bookmark"])
         .headers(&[POSITION, INCARNATION]),
     Operation::new("GET", "/v1/logs/{name}/rows", |i| Box::pin(scan(i)))
-        .query(&["prefix", "from_key", "to_key", "limit", "page", "max_staleness", "bookmark"])
+        .query(&[
+            "prefix",
+            "from_key",
+            "to_key",
+            "keys_only",
+            "reverse",
+            "limit",
+            "page",
+            "max_staleness",
+            "bookmark",
+        ])
         .headers(&[POSITION, INCARNATION]),
 ];
 
@@ -115,7 +125,11 @@ async fn scan(Input { client, call, headers, .. }: Input<'_>) -> Result<Response
     let is_snapshot = super::snapshot::is_wanted(headers);
     let default_limit = if is_snapshot { u64::MAX } else { DEFAULT_LIMIT };
     let limit = call.query("limit", positive)?.unwrap_or(default_limit);
-    let (prefix, to_key) = (call.bytes("prefix")?.unwrap_or_default(), call.bytes("to_key")?);
+    let keys_only = call.query("keys_only", bool::from_str)?.unwrap_or_default();
+    let reverse = call.query("reverse", bool::from_str)?.unwrap_or_default();
+    let show = if keys_only { json::row_key } else { json::row };
+    let prefix = call.bytes("prefix")?.unwrap_or_default();
+    let mut to_key = call.bytes("to_key")?;
     let (mut from_key, mut bookmark) =
         (call.bytes("from_key")?.unwrap_or_default(), call.bookmark()?);
     if let Some(page) = call.query("page", Page::from_str)? {
@@ -124,20 +138,28 @@ async fn scan(Input { client, call, headers, .. }: Input<'_>) -> Result<Response
             return Err(Problem::invalid("the page and the bookmark belong to different tables"));
         }
         let next_offset = own.next_offset.max(page.bookmark.next_offset);
-        (from_key, bookmark) = (from_key.max(page.key), Some(Bookmark { next_offset, ..own }));
+        bookmark = Some(Bookmark { next_offset, ..own });
+        if reverse {
+            let successor = Bytes::from([&page.key[..], &[0]].concat());
+            to_key = to_key.into_iter().chain([successor]).min();
+        } else {
+            from_key = from_key.max(page.key);
+        }
     }
     let consistency = call.consistency(Consistency::of_log())?;
     let consistency = bookmark.into_iter().fold(consistency, Consistency::bookmark);
     let table = super::named(client, call)?;
     let open = |consistency| {
         let scan = table.scan().prefix(prefix.clone()).from_key(from_key.clone());
+        let scan = if keys_only { scan.keys_only() } else { scan };
+        let scan = if reverse { scan.reverse() } else { scan };
         // One more row shows whether there is another page.
         let scan = scan.max_rows(limit.saturating_add(1)).consistency(consistency);
         to_key.clone().into_iter().fold(scan, Scan::to_key).open()
     };
     let mut scanner = super::read(consistency, bookmark, open).await?;
     if is_snapshot {
-        return Ok(super::snapshot::answer(scanner, limit, json::row));
+        return Ok(super::snapshot::answer(scanner, limit, show));
     }
     let (mut rows, mut bytes, mut next_page) = (Vec::new(), 0, None);
     while let Some(row) = scanner.next().await? {
@@ -145,7 +167,7 @@ async fn scan(Input { client, call, headers, .. }: Input<'_>) -> Result<Response
             next_page = Some(Page { bookmark: scanner.bookmark(), key: row.key }.to_string());
             break;
         }
-        let text = json::row(&row);
+        let text = show(&row);
         bytes += text.len() as u64;
         rows.push(text);
     }

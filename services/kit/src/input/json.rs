@@ -198,6 +198,7 @@ struct Fields<'a> {
     #[serde(default)]
     null_value: bool,
     record_timestamp_ms: Option<i64>,
+    ttl_ms: Option<u64>,
     key_base64: Option<String>,
     key_hex: Option<String>,
     value_base64: Option<String>,
@@ -261,12 +262,16 @@ impl Written<'_> {
             (Some(value), true) if !value.is_empty() => {
                 return Err("the record deletes its key and has a value".into());
             }
+            (_, true) if fields.ttl_ms.is_some() => {
+                return Err("the record deletes its key and has ttl_ms".into());
+            }
             (_, true) => Bytes::new(),
         };
         let mut record = Record { key, ..Record::new(value) };
         let mut details = RecordDetails::default();
         (details.deleted, details.null_value) = (fields.deleted, fields.null_value);
         details.timestamp_ms = fields.record_timestamp_ms;
+        details.ttl_ms = fields.ttl_ms;
         for header in fields.headers.into_iter().flat_map(|headers| headers.0) {
             let Header { name, value, value_base64, value_hex, null_value } = header;
             details.null_headers.extend(null_value.then_some(record.headers.len()));

@@ -98,6 +98,25 @@ impl<W: Write> RecordWriter<W> {
         self.written
     }
 
+    /// Writes the key of a row on a line; in JSON, also its offset and time.
+    ///
+    /// # Errors
+    /// Stdout can't be written to.
+    pub fn key(&mut self, row: &Row) -> Result<(), Failure> {
+        let line = match self.show {
+            Show::Json => {
+                let mut view = serde_json::json!(KeyView::of(&row.key));
+                view["offset"] = row.offset.into();
+                view["timestamp_ms"] = row.timestamp_ms.into();
+                json_text(&view, false)
+            }
+            _ => escaped(&row.key),
+        };
+        writeln!(self.out, "{line}").map_err(|e| stdout_failed(&e))?;
+        self.written += 1;
+        Ok(())
+    }
+
     /// Writes that a key has lost its row. There is no `offset` if a scan found that out.
     ///
     /// # Errors
@@ -115,6 +134,7 @@ impl<W: Write> RecordWriter<W> {
                     offset,
                     timestamp_ms: None,
                     record_timestamp_ms: None,
+                    ttl_ms: None,
                     key: Some(KeyView::of(key)),
                     value: ValueView::Text(""),
                     deleted: true,
@@ -175,6 +195,8 @@ struct RecordView<'a> {
     timestamp_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     record_timestamp_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
     #[serde(flatten)]
     key: Option<KeyView<'a>>,
     #[serde(flatten)]
@@ -228,6 +250,7 @@ fn view<'a>(read: &'a ReadRecord, details: &RecordDetails) -> RecordView<'a> {
         offset: Some(read.offset),
         timestamp_ms: Some(read.timestamp_ms),
         record_timestamp_ms: details.timestamp_ms,
+        ttl_ms: details.ttl_ms,
         key: read.record.key.as_deref().map(KeyView::of),
         value: value(&read.record.value),
         deleted: details.deleted,

@@ -47,6 +47,9 @@ pub struct TableView {
     /// Null if there is no limit.
     pub max_bytes: Option<u64>,
     pub keep_deletions_ms: Option<u64>,
+    /// Null if only rows with a time to live of their own expire.
+    pub default_ttl_ms: Option<u64>,
+    pub keys_with_ttl: u64,
     /// The table is a copy that still lacks rows, and can't be read by key.
     pub incomplete: bool,
 }
@@ -61,6 +64,8 @@ impl TableView {
             bytes: table.bytes,
             max_bytes: limits.and_then(|limits| limits.max_bytes),
             keep_deletions_ms: limits.and_then(|limits| limits.keep_deletions_ms),
+            default_ttl_ms: log.default_ttl_ms(),
+            keys_with_ttl: table.keys_with_ttl,
             incomplete: table.incomplete,
         })
     }

@@ -1,0 +1,94 @@
+//! Keys that expire.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Table, TableLimits, TableOptions};
+use crate::{
+    append::Appended,
+    attributes::Attributes,
+    client::Client,
+    consistency::Consistency,
+    errors::{Effect, Error, ErrorKind, Result},
+    logs::{CreatedLog, LogInfo},
+};
+
+/// Rounds up, so that no row expires early. On the wire, 0 would mean never.
+pub(super) fn ttl_ms(ttl: Duration) -> Result<u64> {
+    match ttl.as_nanos().div_ceil(1_000_000) {
+        0 => Err(Error::invalid("a time to live can't be 0")),
+        ms => Ok(u64::try_from(ms).unwrap_or(u64::MAX)),
+    }
+}
+
+fn not_set(name: &str, what: &str) -> Error {
+    let message = format!(
+        "table {name:?} {what} a default time to live, because that needs version 0.9.0 on all \
+         nodes; upgrade them, and then set it"
+    );
+    Error::of(ErrorKind::Unsupported, message)
+}
+
+impl Table {
+    /// Sets the value of a key that expires after `ttl`, unless it is written again. The cluster
+    /// then deletes the row, usually within a second; until then, reads and conditions see it.
+    ///
+    /// # Errors
+    /// The same as [`Write::commit`](super::Write::commit). It is refused if `ttl` is zero, and
+    /// until all nodes run version 0.9.0.
+    pub async fn put_with_ttl(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        ttl: Duration,
+    ) -> Result<Appended> {
+        self.write().put_with_ttl(key, value, ttl).commit().await
+    }
+}
+
+impl Client {
+    /// Like [`Self::create_table`], for a table whose rows expire `ttl` after their last put, unless
+    /// that has a time to live of its own.
+    ///
+    /// # Errors
+    /// The same as [`Self::create_table`].
+    pub async fn create_table_with_ttl(
+        &self,
+        name: &str,
+        options: &TableOptions,
+        ttl: Duration,
+    ) -> Result<CreatedLog> {
+        let wanted = Some(ttl_ms(ttl)?);
+        let created = self.create_any_table(name, options, &Attributes::new(), wanted).await?;
+        if created.created && created.log.default_ttl_ms() != wanted {
+            return Err(not_set(name, "was created without").with_effect(Effect::Applied));
+        }
+        Ok(created)
+    }
+
+    /// Sets or removes a table's default time to live. It applies to existing rows too: those that
+    /// are older, and have no time to live of their own, are deleted at once.
+    ///
+    /// # Errors
+    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`], and
+    /// [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.9.0.
+    pub async fn set_default_ttl(
+        &self,
+        name: &str,
+        ttl: Option<Duration>,
+        incarnation: Option<u64>,
+    ) -> Result<LogInfo> {
+        let wanted = ttl.map(ttl_ms).transpose()?;
+        let (log, _) = self.describe_log(name, &Consistency::linearizable()).await?;
+        let limits = log.table.as_ref().and_then(|table| table.limits.as_ref());
+        let limits = limits.map(TableLimits::from).unwrap_or_default();
+        let incarnation = incarnation.or(Some(log.incarnation));
+        let change = wanted.or(log.default_ttl_ms().map(|_| 0));
+        let log = self.send_table_limits(name, &limits, change, incarnation).await?;
+        if wanted.is_some() && log.default_ttl_ms() != wanted {
+            return Err(not_set(name, "did not get"));
+        }
+        Ok(log)
+    }
+}

@@ -1,0 +1,123 @@
+//! Deleting rows by the prefix of their keys.
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use quorate_proto::v1 as wire;
+
+use super::Table;
+use crate::{
+    append::Appended,
+    bookmark::Bookmark,
+    call::{Call, rpc},
+    consistency::Consistency,
+    errors::{Effect, Error, ErrorKind, Result},
+    position::Position,
+    retry::Safety,
+};
+
+/// The result of [`Table::delete_prefix`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DeletedRows {
+    /// How many rows were deleted. It lacks those of a step whose answer was lost.
+    pub rows: u64,
+    /// A read with it ([`Consistency::at_least`]) reflects all deletions.
+    pub position: Position,
+    /// The same for any site ([`Consistency::bookmark`]).
+    pub bookmark: Bookmark,
+}
+
+impl Table {
+    /// Deletes the rows whose keys start with `prefix`; the empty prefix deletes all. Rows that are
+    /// written during the call may stay. It takes atomic steps of up to 1000 keys, and appends a
+    /// deletion for each row. It needs the permissions `append` and `read`.
+    ///
+    /// # Errors
+    /// The same as [`Write::commit`](super::Write::commit), and
+    /// [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.9.0. If some rows were
+    /// deleted, the effect is unknown: call it again for the others.
+    pub async fn delete_prefix(&self, prefix: impl Into<Bytes>) -> Result<DeletedRows> {
+        self.delete_rows(prefix.into(), None).await
+    }
+
+    /// Like [`Self::delete_prefix`], for a table that was [fenced](crate::Client::fence).
+    ///
+    /// # Errors
+    /// The same as [`Self::delete_prefix`].
+    pub async fn delete_prefix_fenced(
+        &self,
+        prefix: impl Into<Bytes>,
+        writer_epoch: u64,
+    ) -> Result<DeletedRows> {
+        self.delete_rows(prefix.into(), Some(writer_epoch)).await
+    }
+
+    pub(crate) fn delete_rows(
+        &self,
+        prefix: Bytes,
+        writer_epoch: Option<u64>,
+    ) -> BoxFuture<'_, Result<DeletedRows>> {
+        Box::pin(async move {
+            let (log, _) =
+                self.client.describe_log(self.name(), &Consistency::linearizable()).await?;
+            let mut request = wire::DeleteRowsRequest {
+                log: log.name,
+                prefix,
+                from_key: Bytes::new(),
+                before_offset: Some(log.next_offset),
+                incarnation: self.incarnation.or(Some(log.incarnation)),
+                writer_epoch,
+                ack: self.client.acknowledgement().to_wire(),
+            };
+            let mut rows = 0;
+            loop {
+                let step = self.delete_step(request.clone()).await;
+                let (deletions, next_key) = step.map_err(|error| interrupted(error, rows))?;
+                rows += deletions.next_offset - deletions.first_offset;
+                let Some(next_key) = next_key else {
+                    let bookmark = deletions.bookmark();
+                    return Ok(DeletedRows { rows, position: deletions.position, bookmark });
+                };
+                request.from_key = next_key;
+            }
+        })
+    }
+
+    /// Returns the step's deletions, and where the next step begins.
+    async fn delete_step(
+        &self,
+        request: wire::DeleteRowsRequest,
+    ) -> Result<(Appended, Option<Bytes>)> {
+        let call = Call::write("DeleteRows", self.name(), Safety::Repeatable);
+        let (answer, endpoint) = self.client.call(call, rpc!(delete_rows, request)).await?;
+        self.client.confirm(self.name(), &endpoint, answer.stamp.as_ref());
+        let deletions = Appended {
+            first_offset: answer.next_offset.saturating_sub(answer.deleted),
+            next_offset: answer.next_offset,
+            timestamp_ms: 0,
+            deduplicated: false,
+            incarnation: answer.incarnation,
+            position: Position::from_bytes(answer.position),
+            stamp: answer.stamp,
+        };
+        if let Some(session) = &self.session {
+            session.observe(self.name(), &deletions);
+        }
+        Ok((deletions, answer.next_key))
+    }
+}
+
+fn interrupted(error: Error, rows: u64) -> Error {
+    if error.kind() == ErrorKind::Unsupported && !error.is_from_node() {
+        let message = "deletion by prefix needs version 0.9.0 on all nodes; nothing was deleted";
+        return error.with_message(message.to_owned());
+    }
+    if rows == 0 && error.effect() == Effect::None {
+        return error;
+    }
+    let message = format!(
+        "{}. At least {rows} rows were deleted; repeat the call for the others",
+        error.message()
+    );
+    error.with_message(message).with_effect(Effect::Unknown)
+}

@@ -1,0 +1,97 @@
+//! Proposes the expiry of rows. The replicated state lists the tables that are due, and apply decides
+//! which of their rows have expired.
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_state_machine::{
+    command::{Command, ExpireRows},
+    limits::REMOVAL_KEY_BYTES,
+    outcome::Accepted,
+    types::{LogName, TimestampMs},
+    view::ViewError,
+};
+
+use super::{
+    admission::{Admission, DiskAdmission},
+    proposer::Proposer,
+    retention::Pace,
+};
+use crate::{
+    clock::Clock,
+    observe::{Metrics, metrics::Name},
+    raft::group::{Group, Role},
+    runtime,
+};
+
+/// Time between passes, unless expired rows are left.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// The most tables in one pass. Each gets one step, so a large table delays no other.
+const PASS: usize = 16_384;
+
+/// Steps that are proposed together. Appends wait while they are applied.
+const PORTION: usize = 8;
+
+/// Expires the rows of a group's tables while this node leads it.
+pub struct Expirer {
+    pub group: Group,
+    pub proposer: Proposer,
+    pub admission: Admission,
+    pub disk: DiskAdmission,
+    pub clock: Arc<dyn Clock>,
+    pub metrics: Arc<Metrics>,
+}
+
+impl Expirer {
+    /// Runs until the group's core stops.
+    pub async fn run(self) {
+        let mut pace = Pace::new(self.group.term(), TimestampMs(0), self.clock.boot());
+        while self.group.vitals().stopped.is_none() {
+            let due = self.due(&mut pace).await.unwrap_or_else(|error| {
+                tracing::error!(group = self.group.id.0, %error, "can't read which tables are due");
+                Vec::new()
+            });
+            let mut has_more = false;
+            for tables in due.chunks(PORTION) {
+                has_more |= self.expire(tables).await;
+            }
+            if !has_more {
+                runtime::next_beat(EVERY).await;
+            }
+        }
+    }
+
+    async fn due(&self, pace: &mut Pace) -> Result<Vec<LogName>, ViewError> {
+        if self.group.role() != Role::Leader {
+            return Ok(Vec::new());
+        }
+        let view = self.group.view()?;
+        let Some(now) = view.clock() else { return Ok(Vec::new()) };
+        let until = pace.until((self.group.term(), now), self.clock.boot(), self.clock.wall_ms());
+        let due = runtime::blocking(move || view.tables_due(until.max(now), PASS)).await?;
+        Ok(due.into_iter().map(|(_, name, _)| name).collect())
+    }
+
+    /// Takes one step for each table, and returns whether expired rows are left. A table stays due if
+    /// its step is not admitted or the leadership is lost.
+    async fn expire(&self, tables: &[LogName]) -> bool {
+        let mut answers = Vec::new();
+        for name in tables {
+            let has_space = self.disk.check(&self.group).is_ok()
+                || self.disk.admit_deletions(&self.group, REMOVAL_KEY_BYTES as u64);
+            let command = Command::from(ExpireRows { name: name.clone() });
+            if has_space && let Ok(permit) = self.admission.admit(command.encoded_len()) {
+                answers.push(self.proposer.submit_chore(command, permit));
+            }
+        }
+        let mut has_more = false;
+        for answer in answers {
+            let accepted = answer.await.ok().and_then(|answer| answer.ok()?.result.ok());
+            if let Some(Accepted::RowsRemoved(removed)) = accepted {
+                self.metrics.add(Name::TableExpired, self.group.id, removed.deletions.records());
+                has_more |= removed.has_more;
+            }
+        }
+        has_more
+    }
+}

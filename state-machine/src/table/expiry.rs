@@ -1,0 +1,202 @@
+//! Finds the rows whose time to live has passed.
+//!
+//! A deadline follows from the row and from its table's default, so a copy that has both needs
+//! nothing else. Rows with a time to live of their own are listed by deadline. All others expire in
+//! the order of their offsets, so a sweep over the list by offset finds them, and a change of the
+//! default rewrites nothing.
+
+use bytes::Bytes;
+
+use super::{Row, Table, removal::Removal, row::Listing, store};
+use crate::{
+    apply::Session,
+    codec::{Input, Malformed, put_option, put_varint},
+    keys::{self, Key, ROW_BY_DEADLINE},
+    limits::REMOVAL_KEYS,
+    types::{Incarnation, Offset, TimestampMs},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// Where the search for expired rows continues. The times are lower bounds, because replacing a row
+/// does not move them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Expiry {
+    /// Rows that have a time to live of their own.
+    pub keys_with_ttl: u64,
+    /// The list by deadline has no earlier entry. `None`: it is empty.
+    first_deadline: Option<TimestampMs>,
+    /// `None`: no row expires by the table's default.
+    sweep: Option<Sweep>,
+}
+
+/// No row that expires by the default is before `from`, or expires before `due`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Sweep {
+    from: Offset,
+    due: TimestampMs,
+}
+
+impl Expiry {
+    /// No row expires before this time. `None`: no row expires.
+    pub(super) fn due(&self) -> Option<TimestampMs> {
+        self.first_deadline.into_iter().chain(self.sweep.map(|sweep| sweep.due)).min()
+    }
+
+    pub(super) fn restart_sweep(&mut self, is_needed: bool) {
+        self.sweep = is_needed.then_some(Sweep { from: Offset(0), due: TimestampMs(0) });
+    }
+
+    pub(super) fn encode_to(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.keys_with_ttl);
+        put_option(out, self.first_deadline.map(|deadline| deadline.0));
+        put_option(out, self.sweep.map(|sweep| sweep.from.0));
+        if let Some(sweep) = self.sweep {
+            put_varint(out, sweep.due.0);
+        }
+    }
+
+    pub(super) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let keys_with_ttl = input.varint()?;
+        let first_deadline = input.option()?.map(TimestampMs);
+        let sweep = match input.option()? {
+            Some(from) => Some(Sweep { from: Offset(from), due: TimestampMs(input.varint()?) }),
+            None => None,
+        };
+        Ok(Self { keys_with_ttl, first_deadline, sweep })
+    }
+}
+
+/// The log's entry in the list of tables that are due. A copy has none, because only its source may
+/// append to it.
+pub(crate) fn due_key(log: &LogMeta) -> Option<Key> {
+    let due = log.table.as_ref()?.expiry.due()?;
+    let is_copy = log.copying.is_some() || log.mirroring.copy.is_some();
+    (!is_copy).then(|| keys::rows_due(due, log.incarnation))
+}
+
+fn after(row: &Row, ttl_ms: u64) -> TimestampMs {
+    TimestampMs(row.timestamp.0.saturating_add(ttl_ms))
+}
+
+/// Schedules a row that is being stored.
+pub(super) fn track<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    table: &mut Table,
+    row: &Row,
+) {
+    let expiry = &mut table.expiry;
+    expiry.keys_with_ttl += u64::from(row.ttl_ms.is_some());
+    match (row.ttl_ms, table.limits.default_ttl_ms) {
+        (Some(ttl_ms @ 1..), _) => {
+            let deadline = after(row, ttl_ms);
+            session.set_row(keys::row_by_deadline(of, deadline, row.offset), Some(Bytes::new()));
+            expiry.first_deadline = Some(expiry.first_deadline.unwrap_or(deadline).min(deadline));
+        }
+        (None, Some(ttl_ms)) if !row.deleted => {
+            let due = after(row, ttl_ms);
+            let sweep = expiry.sweep.get_or_insert(Sweep { from: row.offset, due });
+            sweep.from = sweep.from.min(row.offset);
+            sweep.due = sweep.due.min(due);
+        }
+        _ => {}
+    }
+}
+
+/// Unschedules a row that is being replaced.
+pub(super) fn forget<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    table: &mut Table,
+    row: &Row,
+) {
+    if let Some(ttl_ms) = row.ttl_ms {
+        table.expiry.keys_with_ttl = table.expiry.keys_with_ttl.saturating_sub(1);
+        session.set_row(keys::row_by_deadline(of, after(row, ttl_ms), row.offset), None);
+    }
+}
+
+/// Takes one step's worth of expired rows off the schedule. The caller deletes them.
+pub(super) fn take_expired<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    table: &mut Table,
+) -> Result<Removal, ViewError> {
+    let now = session.now();
+    let mut removal = Removal::default();
+    if let Some(first) = table.expiry.first_deadline.filter(|first| *first <= now) {
+        table.expiry.first_deadline = by_deadline(session, of, first, &mut removal)?;
+    }
+    if let Some(sweep) = table.expiry.sweep.filter(|sweep| sweep.due <= now)
+        && let Some(ttl_ms) = table.limits.default_ttl_ms
+    {
+        table.expiry.sweep = by_default(session, of, sweep.from, ttl_ms, &mut removal)?;
+    }
+    Ok(removal)
+}
+
+/// Returns the first deadline that is still listed.
+fn by_deadline<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    first: TimestampMs,
+    removal: &mut Removal,
+) -> Result<Option<TimestampMs>, ViewError> {
+    let parse = |key: &Key| {
+        keys::parse_row_by_deadline(key).map_err(ViewError::damaged("a table's list of deadlines"))
+    };
+    let now = session.now();
+    let future = keys::row_by_deadline(of, TimestampMs(now.0.saturating_add(1)), Offset(0));
+    let past = keys::row_by_deadline(of, first, Offset(0))..future.clone();
+    for (key, _) in store::first_stored(session, of, past, REMOVAL_KEYS + 1, usize::MAX)? {
+        let (listed_at, offset) = parse(&key)?;
+        if removal.is_full() {
+            return Ok(Some(listed_at));
+        }
+        session.set_row(key, None);
+        let row = store::row_at(session, of, offset)?;
+        removal.count(row.as_ref().map_or(0, |row| row.record.len()));
+        // A postponed entry outlives a row that is replaced.
+        let Some(row @ Row { ttl_ms: Some(ttl_ms @ 1..), .. }) = row else { continue };
+        // Time that the clock has gained in order to catch up makes no row older.
+        let deadline = session.group.gains.reaches(row.timestamp, ttl_ms);
+        if deadline <= now {
+            removal.add(row);
+        } else {
+            session.set_row(keys::row_by_deadline(of, deadline, offset), Some(Bytes::new()));
+        }
+    }
+    let rest = future..keys::after_incarnation(ROW_BY_DEADLINE, of);
+    let next = store::first_stored(session, of, rest, 1, usize::MAX)?;
+    next.first().map(|(key, _)| parse(key).map(|(deadline, _)| deadline)).transpose()
+}
+
+/// Returns where the sweep continues.
+fn by_default<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    from: Offset,
+    ttl_ms: u64,
+    removal: &mut Removal,
+) -> Result<Option<Sweep>, ViewError> {
+    let damaged = || ViewError::damaged("a table's list of rows");
+    for (key, listing) in store::listings(session, of, from, REMOVAL_KEYS + 1)? {
+        let offset = keys::parse_row_by_offset(&key).map_err(damaged())?;
+        let listing = Listing::decode(&listing).map_err(damaged())?;
+        let due = session.group.gains.reaches(listing.timestamp, ttl_ms);
+        if due > session.now() || removal.is_full() {
+            return Ok(Some(Sweep { from: offset, due }));
+        }
+        if listing.deleted {
+            removal.count(0);
+            continue;
+        }
+        let row = store::listed_row(session, of, offset, &listing)?;
+        removal.count(row.record.len());
+        if row.ttl_ms.is_none() {
+            removal.add(row);
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,148 @@
+//! Deletes rows that apply itself has selected, in bounded steps.
+//!
+//! Each step appends an ordinary batch of deletions, so followers, mirrors and archives treat it
+//! like any other write. Quotas and a full log don't refuse it: it has one record for each row that
+//! it frees.
+
+use bytes::Bytes;
+
+use super::{Row, after_prefix, append::Changes, store};
+use crate::{
+    append,
+    apply::Session,
+    batch::{self, RecordRef},
+    codec::owned,
+    command::DeleteRows,
+    entry::PartHeader,
+    keys::{self, ROW},
+    limits::{
+        MAX_BATCH_BYTES, MAX_TABLE_KEY_BYTES, REMOVAL_KEY_BYTES, REMOVAL_KEYS, REMOVAL_READ_BYTES,
+    },
+    outcome::{Appended, Refused},
+    retention,
+    types::{Incarnation, Offset},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// A deletion is at most 8 bytes longer than its key.
+const MAX_STEP_BYTES: usize = REMOVAL_KEY_BYTES + MAX_TABLE_KEY_BYTES + 8 * REMOVAL_KEYS;
+
+const _: () = assert!(MAX_STEP_BYTES <= MAX_BATCH_BYTES, "a step fits into one batch");
+
+/// The rows that one step deletes, and the work that it took to find them.
+#[derive(Default)]
+pub(super) struct Removal {
+    rows: Vec<Row>,
+    passed_keys: usize,
+    read_bytes: usize,
+    key_bytes: usize,
+}
+
+/// Why a writable log can't take a step.
+pub(super) fn obstacle(name: &str, log: &LogMeta) -> Option<Refused> {
+    if log.table.is_none() {
+        return Some(Refused::NoTable(owned(name)));
+    }
+    let overflows = log.next_offset.0.max(log.total_bytes) > u64::MAX - MAX_STEP_BYTES as u64;
+    overflows.then(|| Refused::Overflow { log: owned(name), what: "the next offset or the size" })
+}
+
+impl Removal {
+    /// Counts a key that was examined.
+    pub(super) fn count(&mut self, read_bytes: usize) {
+        self.passed_keys += 1;
+        self.read_bytes += read_bytes;
+    }
+
+    pub(super) fn add(&mut self, row: Row) {
+        assert!(!row.deleted, "only a row that exists is removed");
+        self.key_bytes += row.key.len();
+        self.rows.push(row);
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.passed_keys >= REMOVAL_KEYS
+            || self.read_bytes >= REMOVAL_READ_BYTES
+            || self.key_bytes >= REMOVAL_KEY_BYTES
+    }
+
+    /// Adds the rows that the command selects. Returns where the next step begins.
+    pub(super) fn select<V: View>(
+        &mut self,
+        session: &Session<'_, V>,
+        of: Incarnation,
+        command: &DeleteRows,
+    ) -> Result<Option<Bytes>, ViewError> {
+        let DeleteRows { prefix, from_key, before, .. } = command;
+        let from = keys::row(of, prefix.max(from_key));
+        let to = after_prefix(prefix)
+            .map_or_else(|| keys::after_incarnation(ROW, of), |to| keys::row(of, &to));
+        for (key, stored) in
+            store::first_stored(session, of, from..to, REMOVAL_KEYS, REMOVAL_READ_BYTES)?
+        {
+            let row = Row::decode(&stored).map_err(ViewError::damaged("a table's row"))?;
+            self.count(stored.len());
+            if !row.deleted && before.is_none_or(|before| row.offset < before) {
+                self.add(row);
+            }
+            if self.is_full() {
+                return Ok(Some([&key[keys::OF_INCARNATION_BYTES..], &[0]].concat().into()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Appends the deletions, if there are any. The caller stores the log.
+    pub(super) fn write<V: View>(
+        self,
+        session: &mut Session<'_, V>,
+        log: &mut LogMeta,
+    ) -> Result<Appended, ViewError> {
+        let count = u32::try_from(self.rows.len()).expect("a step is small");
+        let first_offset = log.next_offset;
+        let next_offset = Offset(first_offset.0 + u64::from(count));
+        let timestamp = log.last_timestamp.max(session.now());
+        if count > 0 {
+            let batch = batch::encode(self.rows.iter().map(|row| RecordRef {
+                key: Some(&row.key),
+                deleted: true,
+                ..RecordRef::default()
+            }));
+            let header = PartHeader {
+                // Readers may rely on the epochs of a log's batches never falling.
+                writer_epoch: log.writer_epoch,
+                count,
+                crc32c: crc32c::crc32c(&batch),
+                ..PartHeader::default()
+            };
+            let mut stored = Vec::with_capacity(header.encoded_len() + batch.len());
+            header.put(&mut stored);
+            stored.extend_from_slice(&batch);
+            let stored = (&Bytes::from(stored), header.fields);
+            let key = append::store_batch(
+                session,
+                log,
+                next_offset,
+                timestamp,
+                stored,
+                batch.len() as u64,
+            );
+            let deletions = batch::records(&batch).zip(first_offset.0..).map(|(record, offset)| {
+                let record = batch.slice_ref(record.expect("it was just encoded").bytes());
+                Row::new(Offset(offset), timestamp, record).expect("it has the key of a row")
+            });
+            let changes = Changes(self.rows.into_iter().map(Some).zip(deletions).collect());
+            changes.write(session, log, timestamp)?;
+            retention::apply::appended(session, log, first_offset, &key);
+        }
+        Ok(Appended {
+            first_offset,
+            next_offset,
+            timestamp,
+            deduplicated: false,
+            incarnation: log.incarnation,
+            shown: log.mirroring.shown,
+        })
+    }
+}
