@@ -82,7 +82,7 @@ mirror() {
   write eu 1 100
   at eu quorate read "$LOG" >written
   check "us has the 100 records that eu acknowledged" wait_for 30 has_records us written
-  shown us read "$LOG" --last 1 --consistency bounded:2s --header
+  shown us read "$LOG" --last 1 --consistency bounded:2s --freshness
   shown us mirror status
 }
 

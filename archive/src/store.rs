@@ -17,7 +17,7 @@ use crate::{Error, Result, layout};
 pub struct StoreOptions {
     /// The URL of an S3 server. Otherwise `AWS_ENDPOINT_URL`, or else AWS.
     pub endpoint: Option<String>,
-    /// Otherwise `AWS_REGION`, or else `us-east-1`.
+    /// Otherwise `AWS_REGION`, `AWS_DEFAULT_REGION`, the credentials file's, or else `us-east-1`.
     pub region: Option<String>,
     /// Certificate authorities to trust in addition to the system's, as PEM.
     pub ca_file: Option<PathBuf>,

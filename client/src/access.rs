@@ -67,6 +67,9 @@ impl FromStr for AccessToken {
     /// Reads the text form. White space around it is ignored.
     fn from_str(text: &str) -> Result<Self> {
         let text = text.trim();
+        if text.is_empty() {
+            return Err(Error::invalid("this is no token: it is empty"));
+        }
         let bytes = text.strip_prefix(PREFIX).and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
         let random = bytes.and_then(|bytes| <[u8; RANDOM_BYTES + SUM_BYTES]>::try_from(bytes).ok());
         let random = random.and_then(|bytes| bytes.first_chunk::<RANDOM_BYTES>().copied());

@@ -3,6 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`args`] | the arguments of each command, and their help |
+//! | `assumptions` | warnings about numbers without a unit |
 //! | [`commands`] | the commands, a file or folder for each |
 //!
 //! `quorate gateway` is the crates `quorate_gateway` and `quorate_kafka`, `quorate bench` is `quorate_bench`,
@@ -11,6 +12,7 @@
 //! commands leave leaders and retries to the SDK.
 
 pub mod args;
+mod assumptions;
 mod commands;
 
 use std::ffi::OsString;
@@ -23,6 +25,7 @@ use quorate_kit::{
 
 use crate::{
     args::{Cli, Command},
+    assumptions::Assumptions,
     commands::{dev::cleaner, lock::guard},
 };
 
@@ -44,8 +47,8 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Exit {
         let _ = Cli::command().print_help();
         return Exit::Usage;
     }
-    let cli = match parse(&args) {
-        Ok(cli) => cli,
+    let Parsed { cli, assumptions } = match parse(&args) {
+        Ok(parsed) => parsed,
         Err(error) if error.use_stderr() && wants_json(&args) => {
             Output::new(Format::Json, Color::Never).fail(&usage_failure(&error));
             return Exit::Usage;
@@ -58,8 +61,11 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Exit {
         }
     };
     let output = Output::new(cli.global.output, cli.global.color);
-    match commands::run(cli, output) {
-        Ok(Exit::Ok) => Exit::Ok,
+    match assumptions.confirm(output).and_then(|()| commands::run(cli, output)) {
+        Ok(Exit::Ok) => {
+            assumptions.report_to_programs(output);
+            Exit::Ok
+        }
         Ok(exit) => {
             // The answer says what is wrong. Programs also expect an error on stderr.
             if output.is_json() {
@@ -85,12 +91,20 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
     command.mut_args(without).mut_subcommands(without_empty_variables)
 }
 
-fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+/// A valid command line.
+struct Parsed {
+    cli: Cli,
+    assumptions: Assumptions,
+}
+
+fn parse(args: &[OsString]) -> Result<Parsed, clap::Error> {
     // `quorate dev` ignores the settings in the environment, even invalid ones.
     if args.iter().any(|arg| arg == "dev") {
         let command = Cli::command().mut_args(|arg| arg.env(None::<&'static str>));
-        if let Ok(cli @ Cli { command: Command::Dev(_), .. }) = parse_with(command, args) {
-            return Ok(cli);
+        if let Ok(parsed) = parse_with(command, args)
+            && matches!(parsed.cli.command, Command::Dev(_))
+        {
+            return Ok(parsed);
         }
     }
     if args.iter().any(|arg| arg == "--no-env") {
@@ -98,11 +112,11 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
             Some("timeout") => arg,
             _ => arg.env(None::<&'static str>),
         });
-        let mut cli = parse_with(without_empty_variables(command), args)?;
+        let mut parsed = parse_with(without_empty_variables(command), args)?;
         // Otherwise the word was a value, such as a key after `--`.
-        if cli.no_env {
-            cli.global.profile.get_or_insert_with(|| "/dev/null".into());
-            return Ok(cli);
+        if parsed.cli.no_env {
+            parsed.cli.global.profile.get_or_insert_with(|| "/dev/null".into());
+            return Ok(parsed);
         }
     }
     let key_file = |arg: clap::Arg| match arg.get_id() == "key" {
@@ -112,11 +126,18 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     parse_with(without_empty_variables(Cli::command().mut_args(key_file)), args)
 }
 
-fn parse_with(mut command: clap::Command, args: &[OsString]) -> Result<Cli, clap::Error> {
+fn parse_with(mut command: clap::Command, args: &[OsString]) -> Result<Parsed, clap::Error> {
     command.build();
     fix_usage(&mut command);
     let mut matches = command.try_get_matches_from_mut(args)?;
-    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    let assumptions = Assumptions::of(&command, &matches);
+    let mut cli =
+        Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
+    if let Command::Put(put) = &mut cli.command {
+        // The value is the last operand, so it follows `--` if anything does.
+        put.is_literal = args.iter().rev().skip(1).any(|arg| arg == "--");
+    }
+    Ok(Parsed { cli, assumptions })
 }
 
 /// Makes errors show the same usage as the help. Otherwise clap adds the options that were given, also those

@@ -38,6 +38,13 @@ Exit codes:
   75  an address, a port or the data directory is not available yet, or is in use; try again
   78  the flags, the configuration or the identity on disk are wrong; correct them first";
 
+const UNCONFIGURED: &str = "\
+this node has no configuration
+  to try Quorate on this machine:  quorate dev
+  to set up a new cluster:         quorate-node init --address HOST
+  to run a node that is set up:    quorate-node --config FILE
+";
+
 /// One node of a Quorate cluster
 #[derive(Debug, Parser)]
 #[command(
@@ -190,6 +197,7 @@ pub fn decide(
         Err(why) => return Exit::wrong(format!("{why}\n")),
     };
     match config::load(&sources) {
+        Err(_) if is_unconfigured(&sources) => Exit::wrong(UNCONFIGURED),
         Err(e) => Exit::wrong(format!("{e}\n")),
         Ok(loaded) if args.print_config || args.check_config => Action::Exit(show(&args, &loaded)),
         Ok(Loaded { config, warnings, .. }) => match args.grant_admin {
@@ -197,6 +205,14 @@ pub fn decide(
             None => Action::Run { config: Box::new(config), warnings },
         },
     }
+}
+
+/// Whether not a single setting was given, so that a list of the missing ones would not help.
+fn is_unconfigured(sources: &Sources) -> bool {
+    let is_ours = |name: &OsString| name.to_string_lossy().starts_with(config::ENVIRONMENT_PREFIX);
+    sources.file.is_none()
+        && sources.overrides.is_empty()
+        && !sources.environment.iter().any(|(name, _)| is_ours(name))
 }
 
 /// The configuration for a command with `--config` and `--set`. An error is a whole line.
@@ -405,7 +421,8 @@ nodes = [{ id = 1, peer = "127.0.0.1:7201", client = "127.0.0.1:7101" }]
             (&["--confg", "x"][..], "a similar argument exists: '--config'"),
             (&["--set", "groups"], "--set groups: must be SECTION.KEY=VALUE\n"),
             (&["--set", "group=1"], "--set group: unknown key group; did you mean groups?\n"),
-            (&[], "cluster_id is missing"),
+            (&[], "this node has no configuration"),
+            (&["--node-id", "1"], "cluster_id is missing"),
             (&["salvage"], "cluster_id is missing"),
             (&["salvage", "--listen", "7401"], "expected HOST:PORT"),
         ] {

@@ -1,7 +1,8 @@
 //! Certificate, key and authorities from files, accepted as a whole or not at all.
 
 use std::{
-    fmt, fs, io,
+    fmt, fs,
+    io::{self, Read as _},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -177,10 +178,13 @@ impl Material {
 }
 
 fn bytes_of(file: &Path) -> io::Result<Vec<u8>> {
-    if fs::metadata(file)?.len() > MAX_FILE_BYTES {
-        return Err(io::Error::other("it is larger than 1 MiB, too large for a PEM file"));
+    // A pipe or a device has no length that could be checked first.
+    let mut bytes = Vec::new();
+    fs::File::open(file)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(io::Error::other("it is larger than 1 MiB, too large for this kind of file"));
     }
-    fs::read(file)
+    Ok(bytes)
 }
 
 /// A small text file as editors save it: UTF-8 or UTF-16, with or without a byte order mark.

@@ -10,6 +10,8 @@ pub(crate) struct Keys {
     pub(crate) id: String,
     pub(crate) secret: String,
     pub(crate) token: Option<String>,
+    /// The region that a file names next to the keys.
+    pub(crate) region: Option<String>,
 }
 
 impl Keys {
@@ -24,6 +26,7 @@ impl Keys {
             id: required("AWS_ACCESS_KEY_ID")?,
             secret: required("AWS_SECRET_ACCESS_KEY")?,
             token: optional("AWS_SESSION_TOKEN")?,
+            region: None,
         })
     }
 
@@ -35,10 +38,13 @@ impl Keys {
         Self::parse(&bytes, profile).map_err(|problem| format!("in {path:?}, {problem}"))
     }
 
-    /// Reads an ini file, or assignments as for a shell. Without a `profile`, it takes the only
-    /// one, or else `default`.
+    /// Reads an ini file, assignments as for a shell, or the CSV file that AWS offers for a new key.
+    /// Without a `profile`, it takes the only one, or else `default`.
     pub(crate) fn parse(bytes: &[u8], profile: Option<&str>) -> Result<Self, String> {
         let text = decode(bytes);
+        if let Some(keys) = b",;\t".iter().find_map(|delimiter| Self::from_csv(&text, *delimiter)) {
+            return keys;
+        }
         let mut profiles: BTreeMap<&str, BTreeMap<String, &str>> = BTreeMap::new();
         let mut section = "default";
         for line in text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim) {
@@ -52,12 +58,43 @@ impl Keys {
                 profiles.entry(section).or_default().insert(name, unquote(value.trim()));
             }
         }
+        if profiles.is_empty() {
+            return Err("there are no keys in a known format: use the ini format of \
+                        ~/.aws/credentials, or the CSV file that AWS offers for a new key"
+                .to_owned());
+        }
         let only = profiles.keys().next().copied().filter(|_| profiles.len() == 1);
         let name = profile.or(only).unwrap_or("default");
         let settings = profiles.get(name).ok_or_else(|| {
             format!("the profile {name:?} has no keys (AWS_PROFILE chooses another)")
         })?;
-        Self::from_settings(&|name| settings.get(name).map(|&value| value.to_owned()))
+        let setting = |name: &str| settings.get(name).map(|&value| value.to_owned());
+        let regions = ["REGION", "AWS_REGION", "AWS_DEFAULT_REGION"].map(setting);
+        let region = regions.into_iter().flatten().find(|region| !region.is_empty());
+        Ok(Self { region, ..Self::from_settings(&setting)? })
+    }
+
+    /// `None` unless the first row names the columns of both keys.
+    fn from_csv(text: &str, delimiter: u8) -> Option<Result<Self, String>> {
+        let mut reader = csv::ReaderBuilder::new()
+            .delimiter(delimiter)
+            .flexible(true)
+            .trim(csv::Trim::All)
+            .from_reader(text.as_bytes());
+        let names = reader.headers().ok()?;
+        let column = |wanted: &str| names.iter().position(|name| name.eq_ignore_ascii_case(wanted));
+        let id = column("Access key ID")?;
+        let secret = column("Secret access key")?;
+        let mut rows = reader.records().collect::<Result<Vec<_>, _>>().ok()?;
+        rows.retain(|row| row.iter().any(|cell| !cell.is_empty()));
+        let [row] = &rows[..] else {
+            return Some(Err(format!("the CSV must have one row of keys, but has {}", rows.len())));
+        };
+        Some(Self::from_settings(&|name| match name {
+            "AWS_ACCESS_KEY_ID" => row.get(id).map(str::to_owned),
+            "AWS_SECRET_ACCESS_KEY" => row.get(secret).map(str::to_owned),
+            _ => None,
+        }))
     }
 }
 

@@ -114,8 +114,13 @@ fn bucket(
     options: &StoreOptions,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Store> {
+    let keys = keys(options, variable)?;
+    // The order is that of AWS's command line.
     let region = options.region.clone().or_else(|| variable("AWS_REGION"));
-    let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+    let region = region
+        .or_else(|| variable("AWS_DEFAULT_REGION"))
+        .or_else(|| keys.as_ref()?.region.clone())
+        .unwrap_or_else(|| "us-east-1".to_owned());
     if !is_name(&region) {
         return Err(bad_option("the S3 region is invalid. It should look like eu-west-1"));
     }
@@ -126,7 +131,7 @@ fn bucket(
     let retry = RetryConfig { backoff, max_retries: 100, retry_timeout: retry_for * 4 / 5 };
     let mut builder =
         AmazonS3Builder::new().with_bucket_name(bucket).with_region(region).with_retry(retry);
-    builder = authenticate(builder, options, variable)?;
+    builder = authenticate(builder, keys, variable);
     if let Some(url) = options.endpoint.clone().or_else(|| variable("AWS_ENDPOINT_URL")) {
         builder = builder.with_endpoint(endpoint(&url)?);
     }
@@ -152,33 +157,38 @@ fn is_name(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c))
 }
 
-/// A builder without keys would ask the cloud's metadata service, so that needs the option.
-fn authenticate(
-    mut builder: AmazonS3Builder,
-    options: &StoreOptions,
-    variable: &dyn Fn(&str) -> Option<String>,
-) -> Result<AmazonS3Builder> {
+/// `None` if the cloud's metadata service is to be asked, which needs the option.
+fn keys(options: &StoreOptions, variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Keys>> {
     let keys = match (&options.credentials_file, options.instance_credentials) {
         (Some(_), true) => {
             return Err(bad_option("use either a credentials file or instance credentials"));
         }
-        (None, true) => {
-            for (name, key) in INSTANCE_VARIABLES {
-                if let Some(value) = variable(name) {
-                    builder = builder.with_config(key, value);
-                }
-            }
-            return Ok(builder);
-        }
+        (None, true) => return Ok(None),
         (Some(file), false) => Keys::from_file(file, variable("AWS_PROFILE").as_deref()),
         (None, false) => Keys::from_settings(variable),
     };
-    let keys = keys.map_err(|problem| Error::NoCredentials { problem })?;
+    keys.map(Some).map_err(|problem| Error::NoCredentials { problem })
+}
+
+/// A builder without keys asks the cloud's metadata service.
+fn authenticate(
+    mut builder: AmazonS3Builder,
+    keys: Option<Keys>,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> AmazonS3Builder {
+    let Some(keys) = keys else {
+        for (name, key) in INSTANCE_VARIABLES {
+            if let Some(value) = variable(name) {
+                builder = builder.with_config(key, value);
+            }
+        }
+        return builder;
+    };
     builder = builder.with_access_key_id(keys.id).with_secret_access_key(keys.secret);
-    Ok(match keys.token {
+    match keys.token {
         Some(token) => builder.with_token(token),
         None => builder,
-    })
+    }
 }
 
 fn endpoint(text: &str) -> Result<String> {

@@ -248,7 +248,7 @@ pub struct CompareArgs {
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = units::parse_duration)]
     pub duration: Duration,
     /// Run the load this long before each measurement; 0s for none
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_warm_up)]
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = units::parse_duration_or_zero)]
     pub warm_up: Duration,
     /// Measure only these, separated by commas: append, batches, groups, read, replicas, failover,
     /// overload
@@ -282,7 +282,7 @@ pub struct Load {
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = value_parser!(u64).range(1..))]
     pub count: Option<u64>,
     /// Run the load this long before measuring; 0s for none
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_warm_up)]
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = units::parse_duration_or_zero)]
     pub warm_up: Duration,
 }
 
@@ -381,13 +381,6 @@ pub struct Keys {
     /// Use this many different keys, at random
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = value_parser!(u64).range(1..))]
     pub keys: u64,
-}
-
-fn parse_warm_up(text: &str) -> Result<Duration, String> {
-    if matches!(text.trim(), "0" | "0s" | "0ms") {
-        return Ok(Duration::ZERO);
-    }
-    units::parse_duration(text)
 }
 
 #[cfg(test)]

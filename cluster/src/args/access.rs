@@ -69,10 +69,10 @@ pub struct AddPrincipalArgs {
     #[arg(long, value_name = "N")]
     pub appends_per_s: Option<u64>,
     /// Limit its appended bytes per second on each node, such as 10m; 0 removes the limit
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     pub bytes_per_s: Option<u64>,
     /// Limit the size of the logs that it creates, per group, such as 50GiB; 0 removes the limit
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes_or_zero)]
     pub stored_bytes: Option<u64>,
 }
 
@@ -136,8 +136,8 @@ pub struct EnforceArgs {
 }
 
 /// clap parser: a number of bytes, also 0.
-fn parse_size(text: &str) -> Result<u64, String> {
-    if text == "0" { Ok(0) } else { units::parse_bytes(text) }
+fn parse_rate(text: &str) -> Result<u64, String> {
+    units::parse_bytes_or_zero(text.strip_suffix("/s").unwrap_or(text))
 }
 
 /// Actions that concern the cluster and not a log.

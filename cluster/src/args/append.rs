@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
+use bytes::Bytes;
 use clap::{Args, ValueEnum, value_parser};
 use quorate_client::AckLevel;
 use quorate_kit::{
     input::{
+        csv::CsvArgs,
         document::KeyField,
         encoding::Encoding,
         record::{Separator, parse_separator},
@@ -43,6 +45,7 @@ Examples:
   journalctl -f | quorate append journal
   quorate append users users.tsv --key-separator '\\t'
   quorate append orders events.json --key-field customer
+  quorate append stock stock.csv --format csv --key-field article
   quorate append copy orders.jsonl --format json   # from quorate read orders --format json
   quorate append orders orders.txt --producer-id 3f0c9a52d1b84e6fa9c07b1d25e86f43
   quorate append users lost.jsonl --format json --unchanged-since 120
@@ -51,7 +54,11 @@ Examples:
 
 Text. Each line becomes a record, byte for byte, without its line feed. UTF-16 with a byte order \
 mark is converted to UTF-8. With --key-separator, a byte order mark and the carriage return of \
-Windows line ends are left out, and a line without the separator becomes a record without a key.
+Windows line ends are left out, and a line without the separator becomes a record without a key. \
+A table refuses such a line, unless it is blank.
+
+CSV. With --format csv, each row becomes a JSON object of strings, and --key-field names the key's \
+column. For a file of keys and values without column names, use --format csv --key-separator ','.
 
 JSON. --format json takes records such as {\"key\": \"k\", \"value\": {\"id\": 1}}, including what \
 quorate read --format json and the gateway write; the log assigns new offsets and times. With \
@@ -104,9 +111,15 @@ pub struct AppendArgs {
     #[arg(long, value_name = "TEXT", value_parser = parse_separator)]
     pub key_separator: Option<Separator>,
     /// Read JSON documents, and take each key from this field, a string or a number. customer.id is a
-    /// nested field
+    /// nested field. With --format csv, the name of a column
     #[arg(long, value_name = "NAME", conflicts_with = "key_separator")]
     pub key_field: Option<KeyField>,
+    /// Add this header to each record; can be repeated
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = super::table::parse_header)]
+    pub headers: Vec<(String, Bytes)>,
+    /// How CSV is read.
+    #[command(flatten)]
+    pub csv: CsvArgs,
     /// The text encoding of the input
     #[arg(long, value_enum, default_value_t)]
     pub encoding: Encoding,

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_client::CursorPlace;
 use quorate_kit::output::{records::Show, units};
 
-use super::cursor::parse_place;
+use super::Place;
 
 const CONSUME_HELP: &str = "\
 Examples:
@@ -46,9 +45,9 @@ pub struct ConsumeArgs {
     /// Share the records with other programs that use this cursor
     #[arg(long)]
     pub shared: bool,
-    /// Where a new cursor begins: an offset, oldest, or end
-    #[arg(long, value_name = "OFFSET", default_value = "oldest", value_parser = parse_place)]
-    pub start: CursorPlace,
+    /// Where a new cursor begins: an offset, oldest, end, or a time (10m, 08:30, yesterday)
+    #[arg(long = "from", visible_alias = "start", value_name = "PLACE", default_value = "oldest")]
+    pub start: Place,
     /// This worker's name in quorate cursor show [default: host name and process id]
     #[arg(long, value_name = "NAME")]
     pub worker: Option<String>,

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_client::CursorPlace;
 use quorate_kit::output::{
     moment::{self, Moment},
     units,
 };
+
+use super::Place;
 
 /// Show and change the cursors of a log.
 #[derive(Debug, Args)]
@@ -43,7 +44,7 @@ pub enum CursorCommand {
     /// Create a cursor, or move it
     #[command(after_help = "Examples:\n  \
         quorate cursor move orders billing --to oldest\n  \
-        quorate cursor move orders billing --to-timestamp 2h\n  \
+        quorate cursor move orders billing --to 2h\n  \
         quorate cursor move orders mails --to end --shared\n\n\
         Its workers lose their claims, and continue from the new offset.")]
     Move {
@@ -51,11 +52,12 @@ pub enum CursorCommand {
         log: String,
         /// The cursor
         cursor: String,
-        /// An offset, oldest, or end
-        #[arg(long, value_name = "OFFSET", value_parser = parse_place)]
+        /// Where its workers continue: an offset, oldest, end, or a time (10m, 08:30, yesterday)
+        #[arg(long, visible_alias = "from", value_name = "PLACE")]
         #[arg(required_unless_present = "to_timestamp")]
-        to: Option<CursorPlace>,
-        /// The first record of this time or later: how long ago (10m, 3d), 2026-11-21T08:30:00Z, or a local time
+        to: Option<Place>,
+        /// The same as --to, except that a number is a Unix time
+        #[arg(hide_short_help = true)]
         #[arg(long, value_name = "TIME", value_parser = moment::parse, conflicts_with = "to")]
         to_timestamp: Option<Moment>,
         /// If the cursor is new, create it as a shared cursor
@@ -96,16 +98,4 @@ pub enum CursorCommand {
         /// The cursor
         cursor: String,
     },
-}
-
-/// clap parser for an offset, `oldest` or `end`.
-pub(super) fn parse_place(text: &str) -> Result<CursorPlace, String> {
-    match text {
-        "oldest" => Ok(CursorPlace::Oldest),
-        "end" => Ok(CursorPlace::End),
-        offset => offset
-            .parse()
-            .map(CursorPlace::Offset)
-            .map_err(|_| format!("{text:?} is invalid: use an offset, oldest, or end")),
-    }
 }

@@ -11,11 +11,13 @@ mod cursor;
 mod dev;
 mod gateway;
 mod group;
+mod help;
 mod leaders;
 mod lock;
 mod log;
 mod member;
 mod operate;
+mod place;
 mod placement;
 mod read;
 mod table;
@@ -51,12 +53,20 @@ pub use self::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,
     },
     operate::{FenceArgs, StatusArgs, VerifyArgs},
+    place::Place,
     placement::{PlacementArgs, PlacementCommand},
     read::{ReadArgs, Start, TailArgs},
     table::{ChangeArgs, DeleteKeyArgs, GetArgs, KeyForm, PutArgs, RowSource, ScanArgs},
     topic::{TopicArgs, TopicCommand, TopicSettingsArgs},
     upgrade::{UpgradeArgs, UpgradeCommand},
 };
+
+const SHORT_HELP: &str = "\
+Examples:
+  quorate dev
+  echo 'first order' | quorate append orders --create
+
+`quorate --help` explains all commands, options and exit codes.";
 
 const HELP: &str = "\
 Examples:
@@ -68,6 +78,9 @@ Examples:
 
 `quorate COMMAND --help` has examples for each command. To start a cluster on this machine, run \
 `quorate dev`.
+
+Durations and sizes have units: 500ms, 1h 30m, 7d; 64KiB, 1.5GB (all sizes are binary). A number \
+without a unit is seconds or bytes, with a warning.
 
 Exit codes:
   0    success
@@ -86,7 +99,9 @@ effect (NONE, APPLIED or UNKNOWN), retryable, message, and details such as next_
 
 /// Quorate: named logs of records, kept identical on a quorum of nodes.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version = quorate_proto::BUILD_VERSION, after_help = HELP, infer_subcommands = false)]
+#[command(name = "quorate", version = quorate_proto::BUILD_VERSION, infer_subcommands = false)]
+#[command(help_template = help::template(), before_help = help::names(), after_help = SHORT_HELP)]
+#[command(before_long_help = help::summaries(), after_long_help = HELP)]
 #[command(subcommand_required = true, max_term_width = 100)]
 pub struct Cli {
     /// Options of every command.
@@ -94,7 +109,7 @@ pub struct Cli {
     pub global: Global,
     /// Take the cluster and the credentials from this command line alone: ignore their environment
     /// variables, and the default profile
-    #[arg(long, global = true, help_heading = "Global options")]
+    #[arg(long, global = true, help_heading = "Global options", hide_short_help = true)]
     pub no_env: bool,
     #[command(subcommand)]
     pub command: Command,
@@ -209,7 +224,8 @@ mod tests {
     #[test]
     fn every_example_parses() {
         fn examples(command: &clap::Command, found: &mut Vec<String>) {
-            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let help = command.get_after_long_help().or(command.get_after_help());
+            let help = help.map(ToString::to_string).unwrap_or_default();
             let lines = help.lines().filter(|l| l.starts_with("  ") && l.contains("quorate "));
             found.extend(lines.map(str::to_owned));
             command.get_subcommands().for_each(|c| examples(c, found));
@@ -249,7 +265,9 @@ mod tests {
             "quorate append l --batch-records 0",
             "quorate append l --rate 0",
             "quorate append l --key-separator=",
-            "quorate read l --from-timestamp yesterday",
+            "quorate read l --from-timestamp soon",
+            "quorate read l --from 1.5",
+            "quorate read l --follow --to 3",
             "quorate log trim l",
             "quorate group split",
             "quorate group split 0 --until 4",

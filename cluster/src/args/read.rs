@@ -10,24 +10,27 @@ use quorate_kit::{
     },
 };
 
+use super::Place;
+
 const READ_HELP: &str = "\
 Examples:
   quorate read orders
   quorate read orders --last 10
   quorate read orders --from 100 --to 200 --format json
-  quorate read orders --from-timestamp 10m
-  quorate read orders --from-timestamp 2026-11-21T08:30:00Z --limit 5
+  quorate read orders --from 10m --follow
+  quorate read orders --from 'yesterday 14:00' --to today
+  quorate read orders --from 2026-11-21T08:30:00Z --limit 5
   quorate read orders --format json | quorate append copy --format json
   quorate read orders --node 127.0.0.1:7102 --consistency eventual | sha256sum
   quorate read orders --consistency eventual --bookmark 65536:120
 
-Reads from the oldest record to the end of the log. To wait for new records, use quorate tail.";
+Reads from the oldest record to the end of the log. To wait for new records, add --follow.";
 
 const TAIL_HELP: &str = "\
 Examples:
   quorate tail orders
   quorate tail orders --last 10
-  quorate tail orders --from-timestamp 1h
+  quorate tail orders --from 1h
   quorate tail orders --from 0 --format json
 
 Starts with the next new record, unless you choose another start. Ctrl-C stops it. If a node \
@@ -37,16 +40,24 @@ fails, the tail continues on another node, and no record is lost or repeated.";
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
 pub struct Start {
-    /// Start at this offset
-    #[arg(long, value_name = "OFFSET")]
-    pub from: Option<u64>,
-    /// Start at the first record of this time or later: how long ago (10m, 3d), now,
-    /// 2026-11-21T08:30:00Z, a local time (2026-11-21 08:30), a date, or a Unix time
-    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    /// Start at an offset, oldest, end, or the first record of a time or later: how long ago (10m,
+    /// 3d), 08:30, yesterday, 2026-11-21 08:30, 2026-11-21T08:30:00Z, or @ and a Unix time
+    #[arg(long, value_name = "PLACE")]
+    pub from: Option<Place>,
+    /// The same as --from, except that a number is a Unix time
+    #[arg(long, value_name = "TIME", value_parser = moment::parse, hide_short_help = true)]
     pub from_timestamp: Option<Moment>,
     /// Start with the last N records
     #[arg(long, value_name = "N")]
     pub last: Option<u64>,
+}
+
+impl Start {
+    /// The value of `--from` or `--from-timestamp`.
+    #[must_use]
+    pub fn place(&self) -> Option<Place> {
+        self.from.clone().or_else(|| self.from_timestamp.clone().map(Place::Time))
+    }
 }
 
 /// Print the records of a log.
@@ -58,9 +69,12 @@ pub struct ReadArgs {
     /// Where to start.
     #[command(flatten)]
     pub start: Start,
-    /// Stop before this offset
-    #[arg(long, value_name = "OFFSET")]
-    pub to: Option<u64>,
+    /// Stop before this offset or time
+    #[arg(long, value_name = "PLACE")]
+    pub to: Option<Place>,
+    /// At the end of the log, wait for new records, as quorate tail does
+    #[arg(long, conflicts_with_all = ["to", "unconfirmed"])]
+    pub follow: bool,
     /// Stop after this many records
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
@@ -82,7 +96,7 @@ pub struct ReadArgs {
     #[arg(long, value_enum)]
     pub format: Option<Show>,
     /// Print to stderr which node answered, how fresh the answer is, and its bookmark
-    #[arg(long)]
+    #[arg(long = "freshness", visible_alias = "header")]
     pub header: bool,
 }
 
@@ -114,4 +128,7 @@ pub struct TailArgs {
     /// How to print records [default: value; json with --output json]
     #[arg(long, value_enum)]
     pub format: Option<Show>,
+    /// Print to stderr which node answered first, how fresh its answer is, and its bookmark
+    #[arg(long)]
+    pub freshness: bool,
 }

@@ -47,7 +47,7 @@ const GET_HELP: &str = "\
 Examples:
   quorate get users ada
   quorate get users ada grace --format json
-  quorate get users ada --consistency bounded:500ms --header
+  quorate get users ada --consistency bounded:500ms --freshness
   quorate get photos ada --format raw > ada.jpg
   quorate get users --key-hex 00ff
   quorate get users ada --history
@@ -85,9 +85,16 @@ pub struct PutArgs {
     /// The key, and the conditions.
     #[command(flatten)]
     pub change: ChangeArgs,
-    /// The new value; - is all of stdin, byte for byte
-    #[arg(default_value = "-", allow_negative_numbers = true)]
-    pub value: OsString,
+    /// The new value. Without it, or with -, the value is all of stdin, byte for byte. After --, a -
+    /// is the value itself
+    #[arg(allow_negative_numbers = true)]
+    pub value: Option<OsString>,
+    /// Whether the value follows `--`.
+    #[arg(skip)]
+    pub is_literal: bool,
+    /// Accept an empty pipe as the value; usually the command before it has failed
+    #[arg(long)]
+    pub allow_empty: bool,
 }
 
 /// Delete a key from a table.
@@ -116,7 +123,7 @@ pub struct ChangeArgs {
     /// Only if the key's row has this offset
     #[arg(long, value_name = "OFFSET", conflicts_with = "if_absent")]
     pub if_offset: Option<u64>,
-    /// Only if the table was not created again: the first number of a bookmark, which get --header prints
+    /// Only if the table was not created again: the first number of a bookmark, which get --freshness prints
     #[arg(long, value_name = "INCARNATION")]
     pub if_incarnation: Option<u64>,
     /// Only if the key has no row
@@ -221,7 +228,7 @@ pub struct RowSource {
     #[arg(long, value_name = "ADDRESS")]
     pub node: Option<String>,
     /// Print to stderr which node answered, how fresh the answer is, and its bookmark
-    #[arg(long)]
+    #[arg(long = "freshness", visible_alias = "header")]
     pub header: bool,
 }
 
@@ -249,7 +256,7 @@ impl KeyForm {
     }
 }
 
-fn parse_header(text: &str) -> Result<(String, Bytes), String> {
+pub(super) fn parse_header(text: &str) -> Result<(String, Bytes), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned().into())),
         _ => Err("write NAME=VALUE, such as trace=a1".into()),

@@ -1,6 +1,6 @@
 //! `quorate cursor`.
 
-use quorate_client::{Client, Consistency, CursorHold, CursorInfo, CursorMode, CursorPlace, Error};
+use quorate_client::{Client, CursorHold, CursorInfo, CursorMode, CursorPlace};
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -10,7 +10,8 @@ use quorate_kit::{
 };
 use serde_json::json;
 
-use crate::args::CursorCommand;
+use super::place;
+use crate::args::{CursorCommand, Place};
 
 /// How old the oldest record is that is unacknowledged.
 fn age(cursor: &CursorInfo, now_ms: u64) -> String {
@@ -94,14 +95,6 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
     text
 }
 
-/// The first record of a time or later, or else the end of the log.
-async fn place_at(client: &Client, log: &str, ms: u64) -> Result<CursorPlace, Error> {
-    let read = client.read(log).from_timestamp_ms(ms).max_records(1);
-    let mut reader = read.consistency(Consistency::linearizable()).open().await?;
-    let first = reader.next_batch().await?.map(|batch| batch.offsets().start);
-    Ok(CursorPlace::Offset(first.unwrap_or(reader.header().next_offset)))
-}
-
 /// Creates or changes a cursor, and reports what that has created, skipped or removed.
 async fn set(
     client: &Client,
@@ -168,10 +161,9 @@ pub async fn run(command: &CursorCommand, global: &Global, output: Output) -> Re
             output.answer_verbatim(&document(&cursor), || details(&cursor, now))
         }
         CursorCommand::Move { log, cursor, to, to_timestamp, shared } => {
-            let to = match to_timestamp {
-                Some(moment) => Some(place_at(&client, log, moment.ms).await?),
-                None => *to,
-            };
+            let to = to.clone().or_else(|| to_timestamp.clone().map(Place::Time));
+            let to = to.expect("clap requires one");
+            let to = Some(place::of_cursor(&client, log, &to, output).await?);
             set(&client, (log, cursor, *shared), to, None, output).await
         }
         CursorCommand::Hold { log, cursor, max_bytes, max_age, shared, .. } => {

@@ -14,6 +14,7 @@ pub mod lock;
 mod logs;
 pub mod member;
 mod nodes;
+mod place;
 pub mod placement;
 pub mod read;
 pub mod redrive;
@@ -55,9 +56,7 @@ const WITHOUT_CLUSTER: [&str; 9] = [
 /// # Errors
 /// The command failed; the caller prints the error.
 pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
-    if matches!(cli.command, Command::Append(_)) {
-        append::check_key(&cli.global)?;
-    }
+    check_tls_key(&cli)?;
     match cli.command {
         Command::Config(args) => match args.command {
             ConfigCommand::Local(args) => local_config::run(&args, output)?,
@@ -80,6 +79,31 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Explains `--key`, which is easily taken for the key of a record, if it names no file.
+fn check_tls_key(cli: &Cli) -> Result<(), Failure> {
+    let advice = match cli.command {
+        Command::Append(_) => {
+            "to give records a key, use --key-field NAME for JSON documents and CSV, \
+             --key-separator = for lines such as key=value, or --format json for \
+             {\"key\": ..., \"value\": ...}"
+        }
+        Command::Read(_) | Command::Tail(_) | Command::Scan(_) | Command::Consume(_) => {
+            "to read a key of a table, use quorate get TABLE KEY, or scan with --prefix"
+        }
+        Command::Put(_) | Command::Get(_) | Command::DeleteKey(_) => {
+            "write the row's key after the table's name, without an option"
+        }
+        _ => return Ok(()),
+    };
+    let key = cli.global.key.as_ref().filter(|file| matches!(file.try_exists(), Ok(false)));
+    let Some(key) = key else { return Ok(()) };
+    Err(Failure::usage(format!(
+        "--key (--tls-key) is the private key of a TLS certificate, and there is no file {}",
+        key.display()
+    ))
+    .advise(advice))
 }
 
 /// The names of the subcommands that use the cluster in the global options, such as `log list`.

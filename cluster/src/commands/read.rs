@@ -6,7 +6,6 @@ use quorate_kit::{
     options::Global,
     output::{
         Output, json_text,
-        moment::Moment,
         records::{RecordWriter, Show},
         units,
     },
@@ -15,37 +14,40 @@ use quorate_kit::{
 };
 use quorate_proto::v1::{ReadMethod, Role};
 
-use crate::args::{ReadArgs, TailArgs};
+use super::place;
+use crate::args::{Place, ReadArgs, TailArgs};
 
 /// Runs `quorate read`.
 ///
 /// # Errors
 /// The cluster refuses it, or stdout can't be written to.
 pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    if args.follow {
+        return tail(&following(args), global, output).await;
+    }
     let client = sdk::client(global)?;
     let consistency = match args.unconfirmed {
         true => Consistency::eventual().on_unmet(OnUnmet::ServeAndMark),
         false => required(args.consistency, args.bookmark),
     };
     let mut read = client.read(&args.log).consistency(consistency);
-    if let Some(offset) = args.start.from {
-        read = read.from_offset(offset);
+    if let Some(node) = &args.node {
+        read = read.at(&sdk::endpoint(&client, node)?);
     }
-    if let Some(moment) = &args.start.from_timestamp {
-        explain_start(moment, output);
-        read = read.from_timestamp_ms(moment.ms);
+    let whole_log = read.clone();
+    if let Some(start) = args.start.place() {
+        place::explain("starting at", &start, output);
+        read = place::start_at(read, &start);
     }
     if let Some(n) = args.start.last {
         read = read.last(n);
     }
-    if let Some(offset) = args.to {
-        read = read.to_offset(offset);
+    if let Some(end) = &args.to {
+        place::explain("stopping before", end, output);
+        read = read.to_offset(place::offset(whole_log, end).await?);
     }
     if let Some(limit) = args.limit {
         read = read.max_records(limit);
-    }
-    if let Some(node) = &args.node {
-        read = read.at(&sdk::endpoint(&client, node)?);
     }
     let mut reader = read.open().await?;
     if args.header {
@@ -67,6 +69,25 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     end
 }
 
+/// The tail that `read --follow` is.
+fn following(args: &ReadArgs) -> TailArgs {
+    let mut start = args.start.clone();
+    if start.place().is_none() && start.last.is_none() {
+        start.from = Some(Place::Oldest);
+    }
+    TailArgs {
+        log: args.log.clone(),
+        start,
+        limit: args.limit,
+        consistency: args.consistency,
+        bookmark: args.bookmark,
+        skip_trimmed: false,
+        node: args.node.clone(),
+        format: args.format,
+        freshness: args.header,
+    }
+}
+
 /// Runs `quorate tail`.
 ///
 /// # Errors
@@ -74,12 +95,14 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
 pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
     let mut tail = client.tail(&args.log).consistency(required(args.consistency, args.bookmark));
-    if let Some(offset) = args.start.from {
-        tail = tail.from_offset(offset);
-    }
-    if let Some(moment) = &args.start.from_timestamp {
-        explain_start(moment, output);
-        tail = tail.from_timestamp_ms(moment.ms);
+    if let Some(start) = args.start.place() {
+        place::explain("starting at", &start, output);
+        tail = match start {
+            Place::Oldest => tail.last(u64::MAX),
+            Place::End => tail,
+            Place::Offset(offset) => tail.from_offset(offset),
+            Place::Time(moment) => tail.from_timestamp_ms(moment.ms),
+        };
     }
     if let Some(n) = args.start.last {
         tail = tail.last(n);
@@ -91,6 +114,9 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
         tail = tail.on_trimmed(quorate_client::OnTrimmed::Skip);
     }
     let mut tailer = tail.open().await?;
+    if args.freshness {
+        remark_header(tailer.header(), Some(tailer.endpoint()), output);
+    }
     let mut writer = RecordWriter::stdout(show(args.format, output))?;
     let limit = args.limit.unwrap_or(u64::MAX);
     while writer.written() < limit {
@@ -126,23 +152,13 @@ pub fn required(level: impl Into<Consistency>, bookmark: Option<Bookmark>) -> Co
     bookmark.into_iter().fold(level.into(), Consistency::bookmark)
 }
 
-/// Shows how a time without a zone was interpreted, and whether it is in the future.
-fn explain_start(moment: &Moment, output: Output) {
-    if let Some(time) = &moment.interpreted_as {
-        output.note(&format!("starting at {time}"));
-    }
-    if moment.ms > units::now_ms() {
-        output.note(&format!("{} is in the future", units::timestamp(moment.ms)));
-    }
-}
-
 /// The format of records: `--format`, or else what `--output` implies.
 #[must_use]
 pub fn show(asked: Option<Show>, output: Output) -> Show {
     asked.unwrap_or(if output.is_json() { Show::Json } else { Show::Value })
 }
 
-/// Prints what `--header` asks for.
+/// Prints what `--freshness` asks for.
 pub fn remark_header(header: &ReadHeader, endpoint: Option<&Endpoint>, output: Output) {
     let line = header_line(header, endpoint.map(Endpoint::as_str));
     let document = serde_json::json!({

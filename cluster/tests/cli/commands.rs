@@ -96,7 +96,7 @@ fn from_a_time_on() {
         .unwrap();
     let message = text(&local.stderr);
     assert!(message.starts_with("starting at 2100-01-01T12:00:00-05:00"), "{message}");
-    let message = cluster.fails(&["read", "l", "--from-timestamp", "yesterday"], 2);
+    let message = cluster.fails(&["read", "l", "--from-timestamp", "soon"], 2);
     assert!(message.contains("use how long ago (10m"), "{message}");
 
     // A tail from a moment in the future prints nothing before it.
@@ -239,7 +239,7 @@ fn commands_that_need_no_cluster() {
     assert!(help.status.success() && text(&help.stdout).contains("Resuming."), "{help:?}");
     let nothing = nowhere(&[]);
     assert_eq!(nothing.status.code(), Some(2));
-    assert!(text(&nothing.stdout).contains("Exit codes:"), "{nothing:?}");
+    assert!(text(&nothing.stdout).contains("Commands:"), "{nothing:?}");
     assert_eq!(nowhere(&["log", "trim", "l"]).status.code(), Some(2));
 }
 

@@ -39,5 +39,6 @@ mod terminal;
 mod text_in_out;
 mod topics;
 mod trouble;
+mod typed_input;
 mod whole_topics;
 mod workers;

@@ -35,6 +35,31 @@ pub(super) fn from_text(key: &Key, text: &str) -> Result<Value, String> {
     }
 }
 
+/// Converts a duration or a size with a unit, such as `"2s"`, into a number in its key's unit. Any
+/// other value stays as it is, and so does one that would need rounding or is out of bounds: the
+/// check then reports what the user wrote.
+pub(super) fn in_unit_of(kind: Kind, value: Value) -> Value {
+    let (Kind::Number { min, max, unit }, Value::String(text)) = (kind, &value) else {
+        return value;
+    };
+    // A number in quotes would be taken for bytes, and "1,000s" for one second.
+    if !text.contains(char::is_alphabetic) || quorate_units::duration::warning(text).is_some() {
+        return value;
+    }
+    let amount = |text: &str| match unit {
+        "ms" | "s" => quorate_units::duration::parse_with_unit(text).ok().map(|d| d.as_nanos()),
+        "MiB" => quorate_units::size::parse(text).ok().map(u128::from),
+        "MiB/s" => quorate_units::size::parse(text.trim_end_matches("/s")).ok().map(u128::from),
+        _ => None,
+    };
+    amount(text)
+        .zip(amount(&format!("1{unit}")))
+        .filter(|(given, one)| given.is_multiple_of(*one))
+        .and_then(|(given, one)| i64::try_from(given / one).ok())
+        .filter(|number| (min..=max).contains(number))
+        .map_or(value, Value::Integer)
+}
+
 /// Checks a value of any kind except [`Kind::Nodes`].
 pub(super) fn check(path: &str, kind: Kind, value: &Value) -> Result<(), String> {
     let why = match (kind, value) {

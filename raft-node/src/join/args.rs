@@ -3,7 +3,6 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, value_parser};
-use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 use super::token::JoinToken;
 use crate::config::is_zone;
@@ -164,21 +163,12 @@ fn zone(text: &str) -> Result<String, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let time = signed_duration(text)
+    let time = quorate_units::duration::parse_with_unit(text)
         .map_err(|_| "expected a time with a unit, for example 30m, 1h 30m or 2d")?;
     if time.as_secs() < 1 {
         return Err("the token must be valid for at least a second".to_owned());
     }
-    Ok(time.unsigned_abs())
-}
-
-/// A `Span` knows days and weeks, but ends at 20,000 years. It is tried last, because a script may
-/// ask for `99999999d` to get a token that never expires.
-fn signed_duration(text: &str) -> Result<SignedDuration, jiff::Error> {
-    if let Some(Ok(days)) = text.strip_suffix('d').map(str::parse::<u32>) {
-        return Ok(SignedDuration::from_hours(24 * i64::from(days)));
-    }
-    text.parse().or_else(|_| text.parse::<Span>()?.to_duration(SpanRelativeTo::days_are_24_hours()))
+    Ok(time)
 }
 
 #[cfg(test)]

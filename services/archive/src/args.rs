@@ -72,7 +72,8 @@ pub(crate) enum ArchiveCommand {
     It needs the permissions read and configure, and access to archive the principals' rules.")]
 pub(crate) struct RunArgs {
     /// The archive: a folder, or s3://BUCKET/PREFIX
-    #[arg(long, value_name = "URL", env = "QUORATE_ARCHIVE_TO", hide_env_values = true)]
+    #[arg(long = "archive", visible_alias = "to", value_name = "URL")]
+    #[arg(env = "QUORATE_ARCHIVE_TO", hide_env_values = true)]
     pub to: String,
     /// Store what has changed, and exit
     #[arg(long)]
@@ -91,7 +92,7 @@ pub(crate) struct RunArgs {
     pub keep: Option<Duration>,
     /// How much each log may hold back from retention until it is archived; 0: nothing
     #[arg(long, value_name = "SIZE", env = "QUORATE_ARCHIVE_HOLD_BYTES")]
-    #[arg(value_parser = parse_hold, default_value = "10GiB")]
+    #[arg(value_parser = units::parse_bytes_or_zero, default_value = "10GiB")]
     pub hold_bytes: u64,
     /// Accept a store that can't create an object only if it is absent. You must then make sure
     /// that only one archiver runs
@@ -129,15 +130,22 @@ pub(crate) struct StatusArgs {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Location {
     /// The archive: a folder, or s3://BUCKET/PREFIX
-    #[arg(value_name = "URL")]
-    pub url: String,
+    #[arg(value_name = "URL", required_unless_present = "archive")]
+    url: Option<String>,
+    /// The same as URL
+    #[arg(long, value_name = "URL", conflicts_with = "url")]
+    archive: Option<String>,
     #[command(flatten)]
     pub store: StoreArgs,
 }
 
 impl Location {
+    pub fn url(&self) -> &str {
+        self.url.as_ref().or(self.archive.as_ref()).expect("clap requires one")
+    }
+
     pub async fn open(&self, global: &Global) -> Result<Archive, Failure> {
-        Archive::open(store(&self.url, &self.store, global, false)?).await.map_err(failure)
+        Archive::open(store(self.url(), &self.store, global, false)?).await.map_err(failure)
     }
 }
 
@@ -150,10 +158,20 @@ impl Location {
     also the name of its cursors in quorate cursor list.")]
 pub(crate) struct ForgetArgs {
     /// The archive's URL or name
-    #[arg(value_name = "ARCHIVE")]
-    pub archive: String,
+    #[arg(value_name = "ARCHIVE", required_unless_present = "archive")]
+    operand: Option<String>,
+    /// The same as ARCHIVE
+    #[arg(long, value_name = "ARCHIVE", conflicts_with = "operand")]
+    archive: Option<String>,
     #[command(flatten)]
     pub store: StoreArgs,
+}
+
+impl ForgetArgs {
+    /// The archive's URL or name.
+    pub fn archive(&self) -> &str {
+        self.operand.as_ref().or(self.archive.as_ref()).expect("clap requires one")
+    }
 }
 
 /// The store at `url`, whose requests are retried for as long as `--timeout` says.
@@ -181,10 +199,6 @@ fn parse_keep(text: &str) -> Result<Duration, String> {
     units::parse_duration(text)
 }
 
-fn parse_hold(text: &str) -> Result<u64, String> {
-    if text.trim() == "0" { Ok(0) } else { units::parse_bytes(text) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -195,7 +209,5 @@ mod tests {
         assert!(parse_keep("30").is_err());
         assert_eq!(parse_every("2"), Ok(Duration::from_secs(2)));
         assert!(parse_every("1ms").is_err() && parse_every("8d").is_err());
-        assert_eq!((parse_hold("0"), parse_hold("1KiB")), (Ok(0), Ok(1024)));
-        assert!(parse_hold("-1").is_err());
     }
 }

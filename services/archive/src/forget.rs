@@ -63,11 +63,11 @@ pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<E
 
 async fn name(args: &ForgetArgs, global: &Global) -> Result<String, Failure> {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    let id = args.archive.strip_prefix("_archive.");
+    let id = args.archive().strip_prefix("_archive.");
     if id.is_some_and(|id| id.len() == 8 && id.bytes().all(is_digit)) {
-        return Ok(args.archive.clone());
+        return Ok(args.archive().to_owned());
     }
-    let archive = Archive::open(args::store(&args.archive, &args.store, global, false)?).await;
+    let archive = Archive::open(args::store(args.archive(), &args.store, global, false)?).await;
     let advice = "if the store is gone, give the archive's name, such as _archive.1a2b3c4d; the \
                   status page and quorate cursor list LOG show it";
     Ok(archive.map_err(|error| failure(error).advise(advice))?.manifest().name())

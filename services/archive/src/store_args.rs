@@ -14,7 +14,8 @@ pub struct StoreArgs {
     #[arg(long, value_name = "URL", help_heading = "S3 options")]
     #[arg(env = "QUORATE_ARCHIVE_S3_ENDPOINT", hide_env_values = true)]
     pub s3_endpoint: Option<String>,
-    /// The bucket's region [default: AWS_REGION, or us-east-1]
+    /// The bucket's region [default: AWS_REGION, AWS_DEFAULT_REGION, the credentials file's, or
+    /// us-east-1]
     #[arg(long, value_name = "NAME", help_heading = "S3 options")]
     #[arg(env = "QUORATE_ARCHIVE_S3_REGION")]
     pub s3_region: Option<String>,
@@ -22,7 +23,7 @@ pub struct StoreArgs {
     #[arg(long, value_name = "FILE", help_heading = "S3 options")]
     #[arg(env = "QUORATE_ARCHIVE_S3_CA")]
     pub s3_ca: Option<PathBuf>,
-    /// Read the keys from this file, which has the format of ~/.aws/credentials
+    /// Read the keys from a file like ~/.aws/credentials, or from the CSV file that AWS offers
     /// [default: the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]
     #[arg(long, value_name = "FILE", help_heading = "S3 options")]
     #[arg(env = "QUORATE_ARCHIVE_S3_CREDENTIALS", hide_env_values = true)]

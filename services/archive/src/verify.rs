@@ -39,7 +39,7 @@ impl From<Damage> for DamageView {
 }
 
 pub async fn run(args: &Location, global: &Global, output: Output) -> Result<Exit, Failure> {
-    let store = args::store(&args.url, &args.store, global, false)?;
+    let store = args::store(args.url(), &args.store, global, false)?;
     let mut document = Document { location: store.location().to_owned(), ..Document::default() };
     let mut run_command = None;
     let damage = match Archive::open(store).await {

@@ -6,17 +6,21 @@ use std::{fmt::Display, str::FromStr, time::Duration};
 use axum::{
     body::Bytes,
     extract::Query,
-    http::{HeaderMap, Uri, header},
+    http::{HeaderMap, HeaderValue, Uri, header},
 };
 use percent_encoding::percent_decode_str;
 use quorate_client::{Bookmark, Consistency, ErrorKind, Position};
-use quorate_kit::output::units;
+use quorate_kit::output::{moment, units};
+use quorate_units::moment::PLAUSIBLE_FROM_MS;
 
 use super::{
     names::{INCARNATION, OURS, POSITION},
     operations::{Names, Operation},
     problem::Problem,
 };
+
+/// The parameters that are durations.
+const DURATIONS: [&str; 4] = ["max_staleness", "state_interval", "ttl", "wait"];
 
 /// What a request asks for, besides its body.
 pub struct Call {
@@ -80,6 +84,20 @@ impl Call {
         };
         let wrong = |why: E| Problem::invalid(format!("the parameter {name}={text}: {why}"));
         parse(text).map(Some).map_err(wrong)
+    }
+
+    /// What was assumed about parameters without a unit, for the header [`NOTE`](super::names::NOTE).
+    pub fn note(&self) -> Option<HeaderValue> {
+        let notes = self.query.iter().filter_map(|(name, text)| {
+            let warning = match name.as_str() {
+                "since" => since_warning(text),
+                name if DURATIONS.contains(&name) => quorate_units::duration::warning(text),
+                _ => None,
+            };
+            Some(format!("{name}: {}", warning?))
+        });
+        let note = notes.collect::<Vec<_>>().join(". ");
+        (!note.is_empty()).then(|| note.parse().expect("warnings have no control characters"))
     }
 
     /// A parameter that can be any bytes.
@@ -172,6 +190,19 @@ impl Call {
     }
 }
 
+fn since_warning(text: &str) -> Option<String> {
+    match number::<u64>(text) {
+        Ok(ms @ 1..PLAUSIBLE_FROM_MS) => Some(format!(
+            "{ms} has no unit, and is read as milliseconds since 1970; write @{ms} for Unix \
+             seconds, or an age such as 10m"
+        )),
+        Ok(_) => None,
+        Err(_) => quorate_units::moment::warning(text).or_else(|| {
+            Some(format!("it is read as {}", moment::parse_with_zone(text).ok()?.interpreted_as?))
+        }),
+    }
+}
+
 /// A whole number.
 pub fn number<T: FromStr>(text: &str) -> Result<T, &'static str> {
     // `+7` would parse.
@@ -215,7 +246,7 @@ pub fn newest(
 
 #[cfg(test)]
 mod tests {
-    use axum::http::{HeaderName, HeaderValue};
+    use axum::http::HeaderName;
 
     use super::{super::operations::*, *};
 

@@ -244,7 +244,12 @@ impl App {
         let (headers, stopping) = (&parts.headers, &self.stopping);
         let call = Call::new(operation, log, &parts.uri, headers.clone())?;
         let client = self.callers.client(headers)?;
-        handler(Input { client: &client, call: &call, headers, upload, stopping }).await
+        let input = Input { client: &client, call: &call, headers, upload, stopping };
+        let mut answer = handler(input).await?;
+        if let Some(note) = call.note() {
+            answer.headers_mut().insert(names::NOTE, note);
+        }
+        Ok(answer)
     }
 }
 

@@ -36,9 +36,11 @@ pub const NEXT_OFFSET: &str = "quorate-next-offset";
 pub const END_OFFSET: &str = "quorate-end-offset";
 /// The number of partitions that could not be searched for a key, and may have a newer row.
 pub const UNANSWERED: &str = "quorate-unanswered-partitions";
+/// What the gateway has assumed about a parameter, such as its unit.
+pub const NOTE: &str = "x-quorate-note";
 
 /// What web pages of allowed origins may see of an answer.
-pub const OF_ANSWERS: [&str; 10] = [
+pub const OF_ANSWERS: [&str; 11] = [
     POSITION,
     INCARNATION,
     BOOKMARK,
@@ -47,6 +49,7 @@ pub const OF_ANSWERS: [&str; 10] = [
     NEXT_OFFSET,
     END_OFFSET,
     UNANSWERED,
+    NOTE,
     "retry-after",
     "etag",
 ];

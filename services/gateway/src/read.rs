@@ -109,9 +109,9 @@ pub fn start(call: &Call) -> Result<Option<Start>, Problem> {
 /// Unix milliseconds, a time with its zone, or an age. The gateway's own zone means nothing to a caller.
 fn time(text: &str) -> Result<u64, &'static str> {
     // An unescaped + of an offset arrives as a space.
-    let zoned =
-        |text: &str| moment::parse(text).ok().filter(|moment| moment.interpreted_as.is_none());
-    let moment = || zoned(text).or_else(|| zoned(&text.replace(' ', "+")));
+    let with_plus = || text.rsplit_once(' ').map(|(time, offset)| format!("{time}+{offset}"));
+    let zoned = |text: &str| moment::parse_with_zone(text).ok();
+    let moment = || zoned(text).or_else(|| zoned(&with_plus()?));
     let ms = number(text).ok().or_else(|| Some(moment()?.ms));
     ms.ok_or("it must be Unix milliseconds, a time with its zone (2026-11-21T08:30:00Z), or an age (10m)")
 }

@@ -87,6 +87,12 @@ struct Decided {
 }
 
 impl Detail {
+    /// Whether the request itself is wrong, so that repeating it can't help.
+    #[must_use]
+    pub fn is_invalid(&self) -> bool {
+        self.kind == "INVALID"
+    }
+
     /// For a failure that no node reported.
     #[must_use]
     pub fn of(exit: Exit) -> Self {

@@ -20,19 +20,19 @@ pub struct Global {
     pub given_endpoints: Option<Endpoints>,
     /// Verify the nodes' certificates against the authorities in this PEM file
     #[arg(long, global = true, env = "QUORATE_CA")]
-    #[arg(value_name = "FILE", help_heading = "Global options")]
+    #[arg(value_name = "FILE", help_heading = "Global options", hide_short_help = true)]
     pub ca: Option<PathBuf>,
     /// Authenticate with this client certificate (PEM)
     #[arg(long, global = true, env = "QUORATE_CERTIFICATE")]
-    #[arg(value_name = "FILE", help_heading = "Global options")]
+    #[arg(value_name = "FILE", help_heading = "Global options", hide_short_help = true)]
     pub certificate: Option<PathBuf>,
     /// The certificate's private key (PEM)
-    #[arg(long, global = true, env = "QUORATE_KEY")]
-    #[arg(value_name = "FILE", help_heading = "Global options")]
+    #[arg(long = "tls-key", visible_alias = "key", global = true, env = "QUORATE_KEY")]
+    #[arg(value_name = "FILE", help_heading = "Global options", hide_short_help = true)]
     pub key: Option<PathBuf>,
     /// Authenticate with the token in this file
     #[arg(long, global = true, env = "QUORATE_TOKEN_FILE")]
-    #[arg(value_name = "FILE", help_heading = "Global options")]
+    #[arg(value_name = "FILE", help_heading = "Global options", hide_short_help = true)]
     pub token_file: Option<PathBuf>,
     /// Read defaults from this file: endpoints, ca, certificate, key and token_file
     /// [default: ~/.config/quorate/profile.toml, if it exists]
@@ -43,15 +43,14 @@ pub struct Global {
     #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
     #[arg(hide_possible_values = true, value_name = "FORM")]
     pub output: Format,
-    /// Timeout for a request, including retries: 500ms, 2s, 1m 30s; a plain number is
-    /// seconds [default: 10s; append: 2m]
+    /// Timeout for a request, including retries: 500ms, 2s, 1m 30s [default: 10s; append: 2m]
     #[arg(long = "timeout", global = true, env = "QUORATE_TIMEOUT")]
     #[arg(value_parser = units::parse_duration, value_name = "TIME")]
     #[arg(help_heading = "Global options")]
     pub given_timeout: Option<Duration>,
     /// Use colour: auto (on a terminal, unless NO_COLOR is set), always or never
     #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
-    #[arg(hide_possible_values = true, value_name = "WHEN")]
+    #[arg(hide_possible_values = true, value_name = "WHEN", hide_short_help = true)]
     pub color: Color,
 }
 

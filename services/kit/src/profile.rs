@@ -52,7 +52,7 @@ pub fn complete(mut global: Global) -> Result<(Global, Option<Members>), Failure
             "the key of the certificate {} is missing",
             certificate.display()
         ))
-        .advise("name it with --key")),
+        .advise("name it with --tls-key")),
         (None, Some(key)) => {
             Err(Failure::usage(format!("the certificate of the key {} is missing", key.display()))
                 .advise("name it with --certificate"))
@@ -66,9 +66,17 @@ pub(crate) fn default_file() -> Option<PathBuf> {
     env::var_os("HOME").map(|home| Path::new(&home).join(DEFAULT))
 }
 
+/// No shell has expanded a `~/` in a file.
+fn expand_home(path: PathBuf) -> PathBuf {
+    match (path.strip_prefix("~"), env::home_dir()) {
+        (Ok(rest), Some(home)) => home.join(rest),
+        _ => path,
+    }
+}
+
 fn add(global: &mut Global, profile: Profile, file: &Path) -> Result<(), Failure> {
     let dir = file.parent().unwrap_or(Path::new("."));
-    let from_dir = |path: Option<PathBuf>| path.map(|path| dir.join(path));
+    let from_dir = |path: Option<PathBuf>| path.map(|path| dir.join(expand_home(path)));
     if global.given_endpoints.is_none() && !profile.endpoints.is_empty() {
         let endpoints = profile.endpoints.join(",").parse();
         let endpoints = endpoints

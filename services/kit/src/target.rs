@@ -64,7 +64,7 @@ impl Target {
         for (option, file) in [
             ("--ca", &global.ca),
             ("--certificate", &global.certificate),
-            ("--key", &global.key),
+            ("--tls-key", &global.key),
             ("--token-file", &global.token_file),
         ] {
             let Some(file) = file else { continue };

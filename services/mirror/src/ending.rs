@@ -53,6 +53,8 @@ impl Mirror {
     /// Deletes the link at both sites. The source keeps its logs, and stays writable.
     pub async fn delete(&self, copies: Copies) -> Result<Deleted> {
         let (here, other) = self.peers(true).await?;
+        refuse_hidden(&here, other.rows.first()).await?;
+        refuse_hidden(&other, here.rows.first()).await?;
         let is_source_here = !has_copy_role(&here) && !other.overrules(&here);
         let [source, copy] = if is_source_here { [here, other] } else { [other, here] };
         let mut deleted = Deleted::default();
@@ -113,6 +115,7 @@ impl Mirror {
 /// Like [`Mirror::delete`], at one site alone.
 pub async fn delete(site: &Client, name: &str, copies: Copies) -> Result<Deleted> {
     let site = Site::read(site, name, true).await?;
+    refuse_hidden(&site, None).await?;
     let mut deleted = Deleted::default();
     if copies == Copies::Keep {
         refuse_runner(&site).await?;
@@ -126,6 +129,29 @@ pub async fn delete(site: &Client, name: &str, copies: Copies) -> Result<Deleted
     }
     remove(&site, copies, &mut deleted).await?;
     Ok(deleted)
+}
+
+/// Fails if the site may have the link, but hides it from the caller. `known` is the link as the
+/// other site has it.
+async fn refuse_hidden(site: &Site, known: Option<&LinkStatus>) -> Result<()> {
+    if !site.rows.is_empty() || site.client.who_am_i().await.is_ok_and(|me| me.administrator) {
+        return Ok(());
+    }
+    // The site checks the permission first. A caller who has it would have seen the link.
+    let key = match known {
+        Some(link) => site.key_with(link.id, &link.patterns),
+        None => site.key_with(0, &["*".to_owned()]),
+    };
+    match site.client.change_link(0, &key, Change::Delete(DeleteLink {})).await {
+        Err(error) if error.kind() == ErrorKind::NotAllowed => Err(Error::NoLink(format!(
+            "nothing was deleted: the cluster at {} has no link {:?}, or the caller lacks \
+             `replicate` on its logs",
+            site.address(),
+            site.name
+        ))),
+        Err(error) if error.kind() != ErrorKind::Conflict => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Whether the group's logs are copies, or were until an interrupted [`detach`].

@@ -1,7 +1,5 @@
 //! Which principal this command is, by its own certificate or token.
 
-use std::fs;
-
 use quorate_client::{AccessToken, Principal};
 use quorate_kit::{exit::Failure, options::Global};
 use quorate_tls::identity::Identity;
@@ -37,7 +35,8 @@ fn name(global: &Global, principals: &[Principal]) -> Result<Option<String>, Fai
     if let Some(file) = &global.token_file {
         let cannot_read =
             |why| Failure::refused(format!("can't read the token in {}: {why}", file.display()));
-        let token: AccessToken = fs::read_to_string(file).map_err(cannot_read)?.parse()?;
+        let token: AccessToken =
+            quorate_tls::material::plain_text(file).map_err(cannot_read)?.parse()?;
         let hash = token.sha256();
         let has_it = |p: &&Principal| p.tokens.iter().any(|token| token.sha256[..] == hash[..]);
         return Ok(principals.iter().find(has_it).map(|principal| principal.name.clone()));

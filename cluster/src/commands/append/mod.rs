@@ -30,6 +30,7 @@ use quorate_kit::{
     exit::{Exit, Failure, interrupt},
     input::{
         batches::{BatchRule, Batches},
+        csv,
         encoding::{Encoding, Text},
         notices::Notices,
         record::Form,
@@ -42,7 +43,6 @@ use quorate_kit::{
 };
 use tokio::sync::watch;
 
-pub use self::options::check_key;
 use self::{
     pump::{Input, Sent, Stop},
     resume::Begin,
@@ -76,8 +76,19 @@ pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(
     if created {
         output.note(&format!("created the log {}", args.log));
     }
-    let run =
-        Run { args, framing, created, global, output, client, waits, notices: RefCell::default() };
+    let asking = client.with_timeout(global.append_timeout());
+    let for_table = !created && options::has_lines_for_table(args, &asking).await?;
+    let run = Run {
+        args,
+        framing,
+        for_table,
+        created,
+        global,
+        output,
+        client,
+        waits,
+        notices: RefCell::default(),
+    };
     if let Some(offset) = args.unchanged_since {
         return run.unchanged_since(offset, source).await;
     }
@@ -117,6 +128,8 @@ impl Waits {
 struct Run<'a> {
     args: &'a AppendArgs,
     framing: Framing,
+    /// Whether the input is lines with keys, and the log is a table.
+    for_table: bool,
     /// Whether this run created the log.
     created: bool,
     global: &'a Global,
@@ -134,7 +147,9 @@ impl Run<'_> {
         let separator = args.key_separator.as_ref().map(|separator| separator.as_bytes());
         let form = Form::new(self.framing, separator, args.key_field.clone());
         let is_text = match self.framing {
-            Framing::Lines | Framing::Null | Framing::Json | Framing::Documents => true,
+            Framing::Lines | Framing::Null | Framing::Json | Framing::Documents | Framing::Csv => {
+                true
+            }
             Framing::Whole => form.is_text(),
             Framing::LenPrefixed => false,
         };
@@ -146,9 +161,17 @@ impl Run<'_> {
             true => Text::of_json(source.reader, encoding),
             false => Text::new(source.reader, encoding, form.is_text()),
         };
-        let notices = Notices::new(source.name, self.framing, encoding, args.key_separator.clone());
-        let batches = Batches::new(Splitter::new(text.boxed(), self.framing), form, rule);
-        batches.checking_encoding(encoding).with_notices(notices)
+        let mut notices =
+            Notices::new(source.name, self.framing, encoding, args.key_separator.clone());
+        let mut text = text.boxed();
+        if self.framing == Framing::Csv {
+            text = csv::to_json(text, args.csv.clone(), options::csv_key(args), notices.sender());
+        }
+        let batches = Batches::new(Splitter::new(text, self.framing), form, rule)
+            .checking_encoding(encoding)
+            .with_notices(notices)
+            .with_headers(args.headers.clone());
+        if self.for_table { batches.for_table() } else { batches }
     }
 
     /// Prints a notice about the input, unless an earlier pass over the input did.
@@ -212,6 +235,8 @@ impl Run<'_> {
         let begin = resume::find(&self.client, args, id).await?;
         let progress = self.waits.progress.get_or_init(|| match source.typed {
             true => Progress::none(),
+            // The bytes are counted after their conversion to JSON.
+            false if self.framing == Framing::Csv => Progress::bytes(self.output, None),
             false => Progress::bytes(self.output, source.text_len(args.encoding)),
         });
         self.explain_start(progress, &source, id, begin);
@@ -265,7 +290,10 @@ impl Run<'_> {
             note(&format!("resuming: the log has {known} {batches} of this producer"));
         }
         if source.typed {
-            let unit = if self.framing.is_json() { "JSON value" } else { "line" };
+            let unit = match self.framing {
+                Framing::Json | Framing::Documents => "JSON value",
+                _ => "line",
+            };
             note(&format!("each {unit} that you type becomes a record; Ctrl-D ends the input"));
         }
     }
@@ -320,6 +348,15 @@ impl Run<'_> {
         let unanswered = if uncertain { tally.unanswered() } else { 0 };
         let what = format!("{}{}", failure.what, tally.so_far(unanswered));
         match id {
+            _ if resumable && !uncertain && failure.detail.is_invalid() => {
+                let rest = id.filter(|_| tally.records() > 0);
+                let rest = rest.map(|id| format!(", and append the rest with --producer-id {id}"));
+                Failure { what, ..failure }.advise(format!(
+                    "correct the input or the options (keys come from --key-field or \
+                     --key-separator){}",
+                    rest.unwrap_or_default()
+                ))
+            }
             Some(id) if resumable => Failure { what, ..failure }.advise(format!(
                 "to continue without losing or repeating a record, run the same command with \
                  --producer-id {id}"

@@ -1,26 +1,53 @@
 //! Checks the options of `quorate append` that are about keys.
 
-use std::path::PathBuf;
-
-use quorate_kit::{exit::Failure, input::split::Framing, options::Global};
+use quorate_client::{Client, Consistency, ErrorKind};
+use quorate_kit::{
+    exit::Failure,
+    input::{
+        csv::{self, CsvArgs},
+        split::Framing,
+    },
+};
 
 use crate::args::AppendArgs;
 
-/// Explains `--key`, which is easily taken for the key of the records.
+/// Whether lines with a key separator are known to go into a table.
 ///
 /// # Errors
-/// It names no file.
-pub fn check_key(global: &Global) -> Result<(), Failure> {
-    let is_missing = |file: &&PathBuf| matches!(file.try_exists(), Ok(false));
-    let Some(key) = global.key.as_ref().filter(is_missing) else { return Ok(()) };
-    Err(Failure::usage(format!(
-        "--key is the private key of a TLS certificate, and there is no file {}",
-        key.display()
-    ))
-    .advise(
-        "to give records a key, use --key-field NAME for JSON documents, --key-separator = for lines \
-         such as key=value, or --format json for {\"key\": ..., \"value\": ...}",
-    ))
+/// The cluster doesn't answer.
+pub async fn has_lines_for_table(args: &AppendArgs, client: &Client) -> Result<bool, Failure> {
+    if args.key_separator.is_none() || args.format != Framing::Lines || args.outbox.is_some() {
+        return Ok(false);
+    }
+    match client.describe_log(&args.log, &Consistency::linearizable()).await {
+        Ok((log, _)) => Ok(log.table.is_some()),
+        // The append may still be allowed, and otherwise has the better message.
+        Err(error) if matches!(error.kind(), ErrorKind::NotAllowed | ErrorKind::LogNotFound) => {
+            Ok(false)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Where a row of CSV has its key. [`framing`] has checked the separator.
+pub fn csv_key(args: &AppendArgs) -> csv::Key {
+    match (&args.key_field, &args.key_separator) {
+        (Some(field), _) => csv::Key::Column(field.as_str().to_owned()),
+        (None, Some(separator)) => csv::Key::FirstCell(separator.as_bytes()[0]),
+        (None, None) => csv::Key::None,
+    }
+}
+
+fn check_csv(args: &AppendArgs) -> Result<(), Failure> {
+    let Some(separator) = &args.key_separator else { return Ok(()) };
+    if args.csv.delimiter.is_some() || !args.csv.columns.is_empty() {
+        return Err(Failure::usage("--key-separator can't be used with --delimiter or --columns")
+            .advise("name the key's column with --key-field"));
+    }
+    match csv::delimiter(separator.as_bytes()) {
+        Some(_) => Ok(()),
+        None => Err(Failure::usage("in CSV, --key-separator must be one ASCII character")),
+    }
 }
 
 /// How the input is divided: `--key-field` implies documents.
@@ -29,6 +56,11 @@ pub fn check_key(global: &Global) -> Result<(), Failure> {
 /// The options contradict each other.
 pub fn framing(args: &AppendArgs) -> Result<Framing, Failure> {
     match args.format {
+        Framing::Csv => check_csv(args).map(|()| Framing::Csv),
+        _ if args.csv != CsvArgs::default() => {
+            Err(Failure::usage("--delimiter, --columns and --skip-lines are for CSV")
+                .advise("add --format csv"))
+        }
         Framing::Json if args.key_separator.is_some() => {
             Err(Failure::usage("--key-separator can't be used with --format json")
                 .advise("the JSON has the keys; leave out --key-separator"))

@@ -19,7 +19,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use quorate_client::{Consumer, CursorMode, Delivery, ErrorKind};
+use quorate_client::{Consumer, CursorMode, CursorPlace, Delivery, ErrorKind};
 use quorate_kit::{
     exit::{Failure, interrupt},
     options::Global,
@@ -33,7 +33,7 @@ use quorate_kit::{
 
 pub use self::variables::key_file_variable;
 use self::worker::Worker;
-use crate::args::ConsumeArgs;
+use crate::args::{ConsumeArgs, Place};
 
 /// Stands for the value in the command's arguments.
 const VALUE: &str = "{}";
@@ -109,7 +109,15 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
     }
     let worker = args.worker.clone().unwrap_or_else(worker_name);
     let mut consume = client.consume(log, cursor).worker(&worker).lease(args.lease);
-    consume = consume.start_at(args.start).on_missed(move |missed| {
+    let start = match (&args.start, mode) {
+        (Place::Time(_), Some(_)) => {
+            output
+                .note("the cursor exists, so --from has no effect; see quorate cursor move --help");
+            CursorPlace::Oldest
+        }
+        (start, _) => super::place::of_cursor(&client, log, start, output).await?,
+    };
+    consume = consume.start_at(start).on_missed(move |missed| {
         output.remark(&format!(
             "{} records with offsets from {} to {} were trimmed before they were acknowledged",
             units::grouped(missed.records),

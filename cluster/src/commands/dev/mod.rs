@@ -61,7 +61,7 @@ fn refuse_other_cluster(global: &Global) -> Result<(), Failure> {
         ("--profile", global.profile.is_some()),
         ("--ca", global.ca.is_some()),
         ("--certificate", global.certificate.is_some()),
-        ("--key", global.key.is_some()),
+        ("--tls-key", global.key.is_some()),
         ("--token-file", global.token_file.is_some()),
     ];
     let Some((option, _)) = options.iter().find(|(_, is_given)| *is_given) else { return Ok(()) };

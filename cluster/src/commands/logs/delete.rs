@@ -1,7 +1,5 @@
 //! `quorate log delete`, and its confirmation.
 
-use std::io::{self, BufRead, IsTerminal, Write};
-
 use quorate_client::{Client, Consistency, LogInfo};
 use quorate_kit::{
     exit::Failure,
@@ -42,26 +40,11 @@ fn contents(log: &LogInfo) -> String {
 }
 
 fn confirm(log: &LogInfo) -> Result<(), Failure> {
-    let cannot_ask =
-        |why: String| Failure::refused(why).advise("add --yes to delete it without confirmation");
-    if !io::stdin().is_terminal() {
-        return Err(cannot_ask(
-            "can't ask for confirmation, because stdin is not a terminal".into(),
-        ));
-    }
     let question = format!(
-        "Delete {} with {} ({})? [y/N] ",
+        "Delete {} with {} ({})?",
         log.name,
         contents(log),
         units::bytes(log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes))
     );
-    let mut answer = String::new();
-    let asked = io::stderr().write_all(question.as_bytes()).and_then(|()| io::stderr().flush());
-    asked
-        .and_then(|()| io::stdin().lock().read_line(&mut answer))
-        .map_err(|e| cannot_ask(format!("can't ask for confirmation: {e}")))?;
-    match answer.trim().to_ascii_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::refused("not deleted")),
-    }
+    quorate_kit::confirm::ask(&question, "not deleted")
 }

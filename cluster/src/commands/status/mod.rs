@@ -73,7 +73,7 @@ fn problems(answers: &[NodeAnswer]) -> Vec<String> {
     }
     if !refused.is_empty() {
         lines.push(format!(
-            "{} of {} nodes don't show you their status: name a certificate (--certificate, --key) or a \
+            "{} of {} nodes don't show you their status: name a certificate (--certificate, --tls-key) or a \
              token (--token-file) that may observe",
             refused.len(),
             answers.len()

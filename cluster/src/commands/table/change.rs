@@ -1,6 +1,6 @@
 //! `quorate put` and `quorate delete-key`.
 
-use std::{ffi::OsStr, io::Read as _, os::unix::ffi::OsStrExt, path::Path};
+use std::{io::Read as _, os::unix::ffi::OsStrExt, path::Path};
 
 use bytes::Bytes;
 use quorate_client::{
@@ -25,7 +25,7 @@ use crate::args::{ChangeArgs, DeleteKeyArgs, PutArgs};
 /// Stdin can't be read, or the cluster refuses it.
 pub async fn put(args: &PutArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let key = args.change.key_form.bytes(&args.change.row_key)?;
-    let value = value(&args.value, output).await?;
+    let value = value(args, output).await?;
     commit(&args.change, key, Some(Put { value, ttl: args.ttl }), global, output).await
 }
 
@@ -41,12 +41,17 @@ pub async fn delete(args: &DeleteKeyArgs, global: &Global, output: Output) -> Re
     commit(&args.change, key, None, global, output).await
 }
 
-/// The bytes of the argument, or of stdin for `-`.
-async fn value(argument: &OsStr, output: Output) -> Result<Bytes, Failure> {
-    if argument != "-" {
-        return Ok(Bytes::copy_from_slice(argument.as_bytes()));
+/// The bytes of the argument, or of stdin.
+async fn value(args: &PutArgs, output: Output) -> Result<Bytes, Failure> {
+    if let Some(value) = args.value.as_ref().filter(|value| *value != "-" || args.is_literal) {
+        if value == "-" {
+            output.note("after --, the value is - itself; to read stdin, leave out the value");
+        }
+        return Ok(Bytes::copy_from_slice(value.as_bytes()));
     }
-    let stdin = source::open(Path::new(argument))?;
+    let stdin = source::open(Path::new("-"))?;
+    // An empty file is a value, but an empty pipe is what a failed command leaves.
+    let may_be_empty = args.allow_empty || stdin.len == Some(0);
     if stdin.typed {
         output.note("what you type becomes the value; Ctrl-D ends it");
     }
@@ -58,6 +63,10 @@ async fn value(argument: &OsStr, output: Output) -> Result<Bytes, Failure> {
     });
     let value = read.await.unwrap_or_else(|error| Err(error.into()));
     let value = value.map_err(|error| Failure::refused(format!("can't read stdin: {error}")))?;
+    if value.is_empty() && !may_be_empty {
+        return Err(Failure::refused("stdin is empty, so the row was not changed")
+            .advise("to store an empty value, give '' as the value, or add --allow-empty"));
+    }
     if value.len() > MAX_RECORD_BYTES {
         let what = format!("stdin is larger than a record may be: {}", units::bytes(limit));
         return Err(Failure::refused(what).advise("split the value, or store a reference to it"));

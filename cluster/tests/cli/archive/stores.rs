@@ -79,3 +79,34 @@ fn each_failure_of_a_store_has_its_message_and_shows_no_secret() {
         assert!(SECRETS.iter().all(|(_, secret)| !message.contains(secret)), "{message}");
     }
 }
+
+#[test]
+fn requests_are_signed_with_the_keys_and_the_region_that_aws_tools_would_use() {
+    let cluster = Cluster::of(1);
+    let file = cluster.path("keys");
+    let ini = "[default]\naws_access_key_id=ID\naws_secret_access_key=s\nregion = eu-west-1\n";
+    let download = "\u{feff}Access key ID,Secret access key\r\nID,s\r\n";
+    for (content, default_region, region) in
+        [(ini, "", "eu-west-1"), (ini, "sa-east-1", "sa-east-1"), (download, "", "us-east-1")]
+    {
+        std::fs::write(&file, content).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let (sender, signatures) = std::sync::mpsc::channel();
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let head = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: String = head.take_while(|line| !line.is_empty()).collect();
+                // Both fail only after the first request has ended the command.
+                sender.send(head).ok();
+                stream.write_all(b"HTTP/1.1 403 \r\nconnection: close\r\n\r\n").ok();
+            }
+        });
+        let mut command = cluster.command(&["archive", "status", "s3://b/p"]);
+        command.args(["--s3-endpoint", &endpoint, "--s3-credentials"]).arg(&file);
+        command.env("AWS_DEFAULT_REGION", default_region).env("NO_PROXY", "127.0.0.1");
+        let output = command.env_remove("AWS_REGION").env_remove("AWS_PROFILE").output().unwrap();
+        let head = signatures.try_recv().unwrap_or_else(|_| panic!("{output:?}"));
+        assert!(head.contains("Credential=ID/") && head.contains(region), "{head}");
+    }
+}

@@ -193,8 +193,9 @@ fn each_site_has_its_own_authority_and_credentials() {
     append(&eu, "a", "{\"value\":\"secret\"}\n");
     eu.ok(&["access", "add", "mirror", "--allow", "replicate:a", "--allow", "operate:*"]);
     fs::write(eu.path("token"), eu.ok(&["access", "token", "mirror"])).expect("a file");
-    let _runner = us.mirror("dr", &eu, "a");
+    let mut runner = us.mirror("dr", &eu, "a");
     assert_eq!(us.ok(&["read", "a"]), "secret\n");
+    runner.stop();
 
     // The environment has an administrator's certificate for eu, which --from must not use.
     let anonymous = eu.path("anonymous.toml");
@@ -204,6 +205,21 @@ fn each_site_has_its_own_authority_and_credentials() {
     let error = eu.fails(&["mirror", "switch", "dr", "--from", from, "--output", "json"], 1);
     has(&error, "NOT_AUTHENTICATED");
     has(&error, "the other site");
+
+    // A link that is hidden from the caller is not reported as deleted.
+    eu.ok(&["access", "add", "reader", "--allow", "read:*"]);
+    let runner_token = fs::read(eu.path("token")).expect("a file");
+    fs::write(eu.path("token"), eu.ok(&["access", "token", "reader"])).expect("a file");
+    let alone = crate::access::with_token(&eu, &eu.path("token"), &["mirror", "delete", "dr"]);
+    assert_eq!(alone.status.code(), Some(1), "{alone:?}");
+    has(&text(&alone.stderr), "nothing was deleted");
+    let at_both = ["mirror", "delete", "dr", "--from", &eu.profile, "--keep-copies"];
+    has(&us.fails(&at_both, 1), "nothing was deleted");
+
+    // With the permission, a deletion that has reached only one site can be finished.
+    fs::write(eu.path("token"), runner_token).expect("a file");
+    assert_eq!(eu.json(&["mirror", "delete", "dr"])["deleted"], true);
+    assert_eq!(us.json(&at_both)["deleted"], true);
 }
 
 #[test]

@@ -367,3 +367,25 @@ fn every_choice_is_understood() {
         }
     }
 }
+
+#[test]
+fn a_duration_or_size_may_have_its_own_unit_if_nothing_is_rounded() {
+    let set = |key, value| try_load(GOOD, &[], &[(key, value)]).map(|loaded| loaded.config);
+    for (key, text, number) in [
+        ("log.retain_mb", "1.50 GiB", "1536"),
+        ("reads.floor_staleness_ms", "1.5s", "1500"),
+        ("scrub.interval_s", "1d 00h", "86400"),
+        ("scrub.mb_per_s", "7MB/s", "7"),
+    ] {
+        assert_eq!(set(key, text).unwrap(), set(key, number).unwrap(), "{key}");
+    }
+    for (key, text) in [("scrub.interval_s", "1d 1ms"), ("log.retain_mb", "1h"), ("groups", "1k")] {
+        assert!(set(key, text).unwrap_err().contains(&format!("{text:?}: must be")), "{key}");
+    }
+}
+
+#[test]
+fn an_endless_file_is_refused() {
+    let sources = super::Sources { file: Some("/dev/zero".into()), ..Default::default() };
+    assert!(super::load(&sources).unwrap_err().to_string().contains("larger than 1 MiB"));
+}

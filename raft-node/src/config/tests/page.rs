@@ -16,8 +16,8 @@ A node takes its settings from a file (`quorate-node --config FILE`), then from 
 flags (`--set log.retain_mb=1024`); the last one wins. `--print-config` shows all settings and where each was
 set; `--check-config` reports what is wrong.
 
-Sizes are in MiB (`_mb`), times in milliseconds (`_ms`) or seconds (`_s`). A change takes effect when the node
-is restarted.
+Sizes are in MiB (`_mb`), times in milliseconds (`_ms`) or seconds (`_s`). They also take a text with
+[its own unit](input.md), such as `retain_mb = \"1.5GiB\"`. A change takes effect when the node is restarted.
 
 This page is generated from `raft-node/src/config/schema.rs` ([how](../developing.md#the-manual)).
 ";

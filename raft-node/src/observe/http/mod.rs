@@ -162,18 +162,19 @@ impl MaxLag {
     fn of(query: Parameters) -> Result<Self, Refusal> {
         const KNOWN: &str = "max_lag";
         let Some(text) = only(KNOWN, query)? else { return Ok(Self { bound: None, note: None }) };
-        let (digits, unit_ms) = match (text.strip_suffix("ms"), text.strip_suffix('s')) {
-            (Some(digits), _) => (digits, 1),
-            (None, Some(digits)) => (digits, 1_000),
-            (None, None) => (text.as_str(), 1),
-        };
-        let number = digits.parse::<u32>();
-        let number =
-            number.map_err(|_| refusal(format!("{KNOWN} must be a time such as 500ms or 2s")))?;
-        let note = (digits == text).then(|| {
-            format!("{KNOWN}={number} was read as {number}ms; write {number}ms or {number}s")
-        });
-        Ok(Self { bound: Some(Duration::from_millis(u64::from(number) * unit_ms)), note })
+        if let Ok(number) = text.parse::<u32>() {
+            let note =
+                format!("{KNOWN}={number} was read as {number}ms; write {number}ms or {number}s");
+            return Ok(Self {
+                bound: Some(Duration::from_millis(number.into())),
+                note: Some(note),
+            });
+        }
+        let bound = quorate_units::duration::parse_with_unit(&text).ok();
+        let bound = bound
+            .filter(|bound| bound.as_secs() <= u64::from(u32::MAX))
+            .ok_or_else(|| refusal(format!("{KNOWN} must be a time such as 500ms or 2s")))?;
+        Ok(Self { bound: Some(bound), note: quorate_units::duration::warning(&text) })
     }
 
     fn noted(self, mut answer: Response) -> Response {

@@ -157,7 +157,7 @@ async fn a_replica_that_lags_too_far_gets_no_readers() {
     assert_eq!(server.get("/replica?max_lag=500").await, (503, why.into()));
     set(&[(501, 501), (5, 5)]);
     let why = "group 0: lags by up to 501 ms; the limit is 500 ms\n";
-    for path in ["/readyz?max_lag=500ms", "/replica?max_lag=500ms"] {
+    for path in ["/readyz?max_lag=500ms", "/replica?max_lag=0.5s"] {
         assert_eq!(server.get(path).await, (503, why.into()));
     }
     assert_eq!(server.get("/readyz").await.0, 200, "nobody asked");
@@ -169,7 +169,7 @@ async fn a_replica_that_lags_too_far_gets_no_readers() {
     assert_eq!(server.get("/replica?max_lag=1s").await, (503, "shutting down\n".into()));
     let want = [ms(500), ms(500), ms(500), ms(500), DEFAULT_MAX_LAG, ms(1_000)];
     assert_eq!(*server.node.bounds.lock().unwrap(), want);
-    for wrong in ["x", "-1", "1.5s", "", "ms", "99999999999"] {
+    for wrong in ["x", "-1", "1.5", "", "ms", "99999999999"] {
         assert_eq!(server.get(&format!("/replica?max_lag={wrong}")).await.0, 400, "{wrong:?}");
     }
 }

@@ -23,7 +23,8 @@ use crate::store_args::StoreArgs;
     others are restored.")]
 pub struct RestoreArgs {
     /// The archive: s3://BUCKET/PREFIX, or a folder
-    #[arg(long, value_name = "URL", required_unless_present = "survivors")]
+    #[arg(long = "archive", visible_alias = "from", value_name = "URL")]
+    #[arg(required_unless_present = "survivors")]
     pub(super) from: Option<String>,
     /// Running `quorate-node salvage` processes, separated by commas: the profile file that each
     /// prints, or HOST:PORT if the lost cluster was not secured
@@ -137,13 +138,13 @@ mod tests {
     #[test]
     fn options_that_contradict_each_other_are_refused() {
         for (line, why) in [
-            ("--yes", "--from"),
+            ("--yes", "--archive"),
             ("--from a --survivors b --at 1m", "cannot be used with"),
             ("--from a --survivors b --exact", "cannot be used with"),
             ("--from a --exact", "--at"),
-            ("--survivors b --all-history", "--from"),
+            ("--survivors b --all-history", "--archive"),
             ("--from a --force", "--survivors"),
-            ("--from a --at yesterday", "is not a time"),
+            ("--from a --at soon", "is not a time"),
             ("--from a --logs orders*", "a prefix that ends with"),
             ("--from a --logs a/*/b", "a prefix that ends with"),
             ("--from a --prefix ü/", "1 to 255"),

@@ -29,10 +29,7 @@ mod target;
 mod topics;
 mod write;
 
-use std::{
-    io::{self, IsTerminal, Write},
-    sync::atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::LocalBoxFuture;
 use quorate_kit::{
@@ -94,24 +91,9 @@ async fn restore(
     output.answer(&json::document(&plan, Some(&done)), || done.text())
 }
 
+/// Asks on a thread of its own, so that Ctrl-C is noticed meanwhile.
 async fn confirm(question: String) -> Result<(), Failure> {
-    let cannot_ask =
-        |why: String| Failure::refused(why).advise("add --yes to restore without confirmation");
-    if !io::stdin().is_terminal() {
-        return Err(cannot_ask(
-            "can't ask for confirmation, because stdin is not a terminal".into(),
-        ));
-    }
-    // On a thread of its own, so that Ctrl-C is noticed meanwhile.
-    let asked = tokio::task::spawn_blocking(move || {
-        let mut answer = String::new();
-        io::stderr().write_all(question.as_bytes())?;
-        io::stdin().read_line(&mut answer).map(|_| answer)
-    });
-    let answer = asked.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-    let answer = answer.map_err(|e| cannot_ask(format!("can't ask for confirmation: {e}")))?;
-    match answer.trim().to_ascii_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::refused("not restored")),
-    }
+    let ask = move || quorate_kit::confirm::ask(&question, "not restored");
+    let answer = tokio::task::spawn_blocking(ask).await;
+    answer.map_err(|error| Failure::refused(format!("can't ask for confirmation: {error}")))?
 }

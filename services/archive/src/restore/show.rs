@@ -30,7 +30,7 @@ fn summary(logs: usize, records: u64, bytes: u64) -> String {
 
 pub(super) fn question(plan: &Plan) -> String {
     let verb = if plan.resumed { "Continue to restore" } else { "Restore" };
-    format!("{verb} {}? [y/N] ", summary(plan.logs.len(), plan.records(), plan.bytes()))
+    format!("{verb} {}?", summary(plan.logs.len(), plan.records(), plan.bytes()))
 }
 
 /// The plan, for people.

@@ -10,6 +10,7 @@
 
 use std::io::Read;
 
+use bytes::Bytes;
 use quorate_client::{Batch, BatchBuilder, MAX_BATCH_RECORDS};
 
 use super::{
@@ -104,6 +105,10 @@ pub struct Batches<'a> {
     check_encoding: bool,
     /// See [`Batches::end_late`].
     late: bool,
+    /// Added to each record.
+    headers: Vec<(String, Bytes)>,
+    /// See [`Batches::for_table`].
+    needs_keys: bool,
     notices: Notices,
     builder: BatchBuilder,
     sequence: u64,
@@ -124,6 +129,8 @@ impl<'a> Batches<'a> {
             rule,
             check_encoding: false,
             late: false,
+            headers: Vec::new(),
+            needs_keys: false,
             notices: Notices::default(),
             builder: BatchBuilder::default(),
             sequence: 0,
@@ -146,6 +153,20 @@ impl<'a> Batches<'a> {
     #[must_use]
     pub fn with_notices(self, notices: Notices) -> Self {
         Self { notices, ..self }
+    }
+
+    /// Adds these headers to each record, after its own.
+    #[must_use]
+    pub fn with_headers(self, headers: Vec<(String, Bytes)>) -> Self {
+        Self { headers, ..self }
+    }
+
+    /// For lines with a key separator that go into a table, which would refuse a whole batch for one
+    /// record without a key. Skips blank lines, and names any other line without a key.
+    #[must_use]
+    pub fn for_table(mut self) -> Self {
+        self.splitter.skip_blank_lines();
+        Self { needs_keys: true, ..self }
     }
 
     /// How many records were returned so far.
@@ -237,6 +258,9 @@ impl<'a> Batches<'a> {
 
     /// Puts records into the builder until the batch is full or the input has no more.
     fn fill(&mut self) -> Result<(), InputError> {
+        let headers = self.headers.iter();
+        let header_bytes: usize =
+            headers.map(|(name, value)| name.len() + value.len() + RECORD_OVERHEAD_BYTES).sum();
         let mut counted = 0;
         let mut late = self.late;
         loop {
@@ -253,7 +277,7 @@ impl<'a> Batches<'a> {
                 self.refuse_unmarked_utf16()?;
             }
             let Some(piece) = self.splitter.peek()? else { return Ok(()) };
-            counted += piece.len() + RECORD_OVERHEAD_BYTES;
+            counted += piece.len() + header_bytes + RECORD_OVERHEAD_BYTES;
             let full =
                 records >= self.rule.max_records || (records > 0 && counted > self.rule.max_bytes);
             if full && !std::mem::take(&mut late) {
@@ -275,8 +299,12 @@ impl<'a> Batches<'a> {
             InputError::Record { location, why }
         };
         let piece = self.splitter.peek()?.expect("it was just peeked at");
-        let record = self.form.record(piece, location).map_err(invalid)?;
-        self.notices.check(self.records + 1, piece, &record);
+        let mut record = self.form.record(piece, location).map_err(invalid)?;
+        if self.needs_keys && record.record.key.is_none() {
+            return Err(invalid("it lacks the separator, but a table needs a key".to_owned()));
+        }
+        record.record.headers.extend_from_slice(&self.headers);
+        self.notices.check(location.line, piece, &record);
         let keyed = record.record.key.is_some();
         record.push_to(&mut self.builder).map_err(|e| invalid(e.message().to_owned()))?;
         self.records += 1;

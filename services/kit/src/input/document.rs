@@ -53,6 +53,12 @@ impl FromStr for KeyField {
 }
 
 impl KeyField {
+    /// The name as the user wrote it.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// The text of a string, or a number as it was written.
     fn of(&self, document: &str) -> Result<Bytes, String> {
         let name = format!("the key field {:?}", self.0);

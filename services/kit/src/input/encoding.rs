@@ -20,6 +20,9 @@ pub enum Encoding {
     /// UTF-16, big endian
     #[value(name = "utf-16be")]
     Utf16Be,
+    /// What Excel saves as CSV in Western languages; it includes the letters of Latin-1
+    #[value(name = "windows-1252", aliases = ["cp1252", "latin1", "latin-1"])]
+    Windows1252,
     /// The bytes unchanged
     Raw,
 }
@@ -33,6 +36,7 @@ impl Encoding {
             Self::Utf8 => "utf-8",
             Self::Utf16Le => "utf-16le",
             Self::Utf16Be => "utf-16be",
+            Self::Windows1252 => "windows-1252",
             Self::Raw => "raw",
         }
     }
@@ -60,7 +64,7 @@ enum State {
     Start,
     /// The input is passed on unchanged.
     Plain,
-    Utf16(Converter),
+    Converted(Converter),
 }
 
 impl<R: Read> Text<R> {
@@ -95,7 +99,11 @@ impl<R: Read> Text<R> {
         let head = &out[..have];
         let (high_first, mark) = match self.encoding {
             Encoding::Raw => (None, 0),
-            Encoding::Auto | Encoding::Utf8 => match head {
+            Encoding::Windows1252 if !matches!(head, [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..]) => {
+                (Some(false), 0)
+            }
+            // A byte order mark proves that it is not Windows-1252.
+            Encoding::Auto | Encoding::Utf8 | Encoding::Windows1252 => match head {
                 [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(utf32()),
                 [_, 0, 0, 0, ..] | [0, 0, 0, 1..=255, ..] if self.json => return Err(utf32()),
                 [1..=255, 0, ..] if self.json => (Some(false), 0),
@@ -115,9 +123,10 @@ impl<R: Read> Text<R> {
             return if have > 0 && have == mark { self.read(out) } else { Ok(have - mark) };
         };
         let mut converter = Converter { high_first, ..Converter::default() };
+        converter.is_windows_1252 = self.encoding == Encoding::Windows1252 && mark == 0;
         converter.consumed = mark as u64;
         converter.take(&out[mark..have])?;
-        self.state = State::Utf16(converter);
+        self.state = State::Converted(converter);
         if have == 0 { Ok(0) } else { self.read(out) }
     }
 }
@@ -136,7 +145,7 @@ impl<R: Read> Read for Text<R> {
         match &mut self.state {
             State::Plain => self.input.read(out),
             State::Start => self.start(out),
-            State::Utf16(converter) => converter.read(&mut self.input, out),
+            State::Converted(converter) => converter.read(&mut self.input, out),
         }
     }
 }
@@ -144,6 +153,13 @@ impl<R: Read> Read for Text<R> {
 /// Whether `bytes` could be an incomplete byte order mark.
 fn begins_a_mark(bytes: &[u8]) -> bool {
     matches!(bytes, [0xff] | [0xff, 0xfe] | [0xff, 0xfe, 0] | [0xfe] | [0xef] | [0xef, 0xbb])
+}
+
+/// Only 32 bytes differ from the code points of Unicode.
+fn windows_1252(byte: u8) -> char {
+    const FROM_0X80: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+    let special = byte.checked_sub(0x80).and_then(|index| FROM_0X80.chars().nth(index.into()));
+    special.unwrap_or(char::from(byte))
 }
 
 fn utf32() -> io::Error {
@@ -154,9 +170,10 @@ fn invalid(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Converts UTF-16 to UTF-8 piece by piece.
+/// Converts UTF-16 or Windows-1252 to UTF-8 piece by piece.
 #[derive(Default)]
 struct Converter {
+    is_windows_1252: bool,
     high_first: bool,
     /// `text[at..]` is converted and not returned yet.
     text: String,
@@ -192,6 +209,10 @@ impl Converter {
     }
 
     fn take(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.is_windows_1252 {
+            self.text.extend(bytes.iter().copied().map(windows_1252));
+            return Ok(());
+        }
         for &byte in bytes {
             self.consumed += 1;
             let Some(first) = self.half.take() else {

@@ -5,6 +5,7 @@
 //! probably a mistake, such as a [`compressed`] file.
 //!
 //! JSON is divided by [`scanner`] and parsed by [`json`] or [`document`]. The gateway uses them too.
+//! [`csv`] is converted to JSON first.
 //!
 //! All but `source` are pure functions of a [`std::io::Read`]: the same bytes with the same settings
 //! give the same batches. An interrupted `quorate append` can be resumed because batch number n always
@@ -12,6 +13,7 @@
 
 pub mod batches;
 pub mod compressed;
+pub mod csv;
 pub mod document;
 pub mod encoding;
 pub mod json;

@@ -1,5 +1,7 @@
 //! Points out input that is valid, and is appended as it is, but is probably not what the user means.
 
+use std::sync::mpsc::{self, Receiver, Sender};
+
 use super::{
     compressed,
     encoding::{Encoding, MARK},
@@ -17,6 +19,9 @@ pub struct Notices {
     checks_text: bool,
     /// The key separator, until a record lacks it.
     separator: Option<Separator>,
+    /// Whether the separator is one of CSV, until a record has quotes.
+    checks_quotes: bool,
+    from_reader: Option<Receiver<String>>,
     pending: Vec<String>,
 }
 
@@ -31,7 +36,16 @@ impl Notices {
     ) -> Self {
         let checks_text =
             matches!(framing, Framing::Lines | Framing::Null) && encoding != Encoding::Raw;
-        Self { name, framing, checks_text, separator, pending: Vec::new() }
+        let is_of_csv = |text: &Separator| matches!(text.as_bytes(), b"," | b";" | b"\t" | b"|");
+        let checks_quotes = checks_text && separator.as_ref().is_some_and(is_of_csv);
+        Self { name, framing, checks_text, separator, checks_quotes, ..Self::default() }
+    }
+
+    /// Lets a reader that converts the input add notices.
+    pub fn sender(&mut self) -> Sender<String> {
+        let (sender, receiver) = mpsc::channel();
+        self.from_reader = Some(receiver);
+        sender
     }
 
     /// Checks record `number`, counted from 1, which was made of `piece`.
@@ -47,6 +61,14 @@ impl Notices {
                  becomes a part of its record; to remove them, pipe the input through tr -d '\\r'"
             ));
         }
+        if self.checks_quotes && (piece.starts_with(b"\"") || record.value.starts_with(b"\"")) {
+            self.checks_quotes = false;
+            self.pending.push(format!(
+                "{name}: {} {number} has quotes, which stay in the record and don't protect a \
+                 separator; if this is CSV, add --format csv",
+                self.framing.unit()
+            ));
+        }
         if let Some(separator) = self.separator.take_if(|_| record.key.is_none()) {
             self.pending.push(format!(
                 "{name}: {} {number} lacks the separator \"{separator}\", so its record has no key",
@@ -57,6 +79,8 @@ impl Notices {
 
     /// The notices since the last call.
     pub fn take(&mut self) -> Vec<String> {
+        let sent = self.from_reader.iter().flat_map(Receiver::try_iter);
+        self.pending.extend(sent.map(|notice| format!("{}: {notice}", self.name)));
         std::mem::take(&mut self.pending)
     }
 

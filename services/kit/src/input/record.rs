@@ -67,7 +67,7 @@ impl Form {
         key_field: Option<KeyField>,
     ) -> Self {
         match (framing, key_separator) {
-            (Framing::Json, _) => Self::Json,
+            (Framing::Json | Framing::Csv, _) => Self::Json,
             (Framing::Documents, _) => Self::Document(key_field),
             (_, None) => Self::Value,
             (framing, Some(separator)) => Self::Keyed {

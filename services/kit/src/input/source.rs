@@ -34,7 +34,7 @@ impl Source {
             Encoding::Auto | Encoding::Utf8 => {
                 matches!(self.head, [0xff, 0xfe] | [0xfe, 0xff])
             }
-            Encoding::Utf16Le | Encoding::Utf16Be => true,
+            Encoding::Utf16Le | Encoding::Utf16Be | Encoding::Windows1252 => true,
             Encoding::Raw => false,
         };
         self.len.filter(|_| !converted)

@@ -21,6 +21,9 @@ pub enum Framing {
     Json,
     /// Each JSON document, or each element of an array, is the value of a record
     Documents,
+    /// Each row of a CSV or TSV file becomes a JSON object; the first row names the columns
+    #[value(alias = "tsv")]
+    Csv,
 }
 
 impl Framing {
@@ -28,15 +31,15 @@ impl Framing {
     #[must_use]
     pub fn unit(self) -> &'static str {
         match self {
-            Self::Lines | Self::Json | Self::Documents => "line",
+            Self::Lines | Self::Json | Self::Documents | Self::Csv => "line",
             Self::Null | Self::LenPrefixed | Self::Whole => "record",
         }
     }
 
-    /// Whether the input is JSON.
+    /// Whether the input is JSON by the time it is divided.
     #[must_use]
     pub fn is_json(self) -> bool {
-        matches!(self, Self::Json | Self::Documents)
+        matches!(self, Self::Json | Self::Documents | Self::Csv)
     }
 }
 
@@ -102,6 +105,7 @@ pub struct Splitter<R> {
     searched: usize,
     /// The record at `start`, if it was found.
     peeked: Option<Found>,
+    skips_blank_lines: bool,
     ended: bool,
     records: u64,
     consumed: u64,
@@ -121,10 +125,16 @@ impl<R: Read> Splitter<R> {
             start: 0,
             searched: 0,
             peeked: None,
+            skips_blank_lines: false,
             ended: false,
             records: 0,
             consumed: 0,
         }
+    }
+
+    /// From here on, a line of only white space is no record.
+    pub fn skip_blank_lines(&mut self) {
+        self.skips_blank_lines = self.framing == Framing::Lines;
     }
 
     /// The next record, which remains the next one until [`Splitter::advance`]. `None` at the end of
@@ -179,6 +189,7 @@ impl<R: Read> Splitter<R> {
             }
             match self.buffer.get(self.start + after) {
                 None if !self.ended => self.fill()?,
+                Some(byte) if self.skips_blank_lines && byte.is_ascii_whitespace() => after += 1,
                 byte => return Ok(byte.copied()),
             }
         }
@@ -215,13 +226,13 @@ impl<R: Read> Splitter<R> {
         let waiting = &self.buffer[self.start..];
         Ok(match self.framing {
             _ if self.peeked.is_some() => self.peeked,
-            Framing::Lines => self.find_delimiter(b'\n'),
+            Framing::Lines => self.find_line(),
             Framing::Null => self.find_delimiter(0),
             Framing::Whole => None,
             Framing::LenPrefixed => prefix(waiting)
                 .filter(|len| waiting.len() - 4 >= *len)
                 .map(|len| Found { skip: 4, len, total: 4 + len }),
-            Framing::Json | Framing::Documents => {
+            Framing::Json | Framing::Documents | Framing::Csv => {
                 let skipped = self.scanner.skip(waiting);
                 self.start += skipped;
                 self.consumed += skipped as u64;
@@ -229,6 +240,21 @@ impl<R: Read> Splitter<R> {
                 len.map(|len| Found { skip: 0, len, total: len })
             }
         })
+    }
+
+    fn find_line(&mut self) -> Option<Found> {
+        loop {
+            let found = self.find_delimiter(b'\n')?;
+            if !self.is_skipped(found.len) {
+                return Some(found);
+            }
+            self.peeked = Some(found);
+            self.advance();
+        }
+    }
+
+    fn is_skipped(&self, len: usize) -> bool {
+        self.skips_blank_lines && self.buffer[self.start..][..len].trim_ascii().is_empty()
     }
 
     fn find_delimiter(&mut self, delimiter: u8) -> Option<Found> {
@@ -245,7 +271,7 @@ impl<R: Read> Splitter<R> {
     /// The last record, if the input ended without a delimiter.
     fn rest(&self) -> Result<Option<Found>, SplitError> {
         let have = self.buffer.len() - self.start;
-        if have == 0 {
+        if have == 0 || self.is_skipped(have) {
             return Ok(None);
         }
         if self.framing == Framing::LenPrefixed {

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
+use jiff::Timestamp;
+pub use quorate_units::{
+    duration::parse as parse_duration_or_zero, size::parse as parse_bytes_or_zero,
+};
 
 /// A size, with three significant digits and a binary unit.
 #[must_use]
@@ -133,65 +136,45 @@ pub fn unhex(text: &str) -> Option<Vec<u8>> {
         .collect()
 }
 
-/// clap parser: `250ms`, `10s`, `1m 30s`; a plain number is seconds.
+/// clap parser for a [duration](quorate_units::duration) that is not zero.
 ///
 /// # Errors
 /// A message that shows the accepted forms.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let bad = || {
-        format!(
-            "{text:?} is not a duration: use 250ms, 10s, 2m or 1h 30m; a plain number is seconds"
-        )
-    };
-    let d = match text.trim().parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|_| bad())?,
-        Err(_) => Duration::try_from(signed_duration(text).ok_or_else(bad)?).map_err(|_| bad())?,
-    };
-    if d.is_zero() { Err(format!("{text:?}: the duration must be longer than 0")) } else { Ok(d) }
-}
-
-/// The same, but the time may be zero.
-///
-/// # Errors
-/// A message that shows the accepted forms.
-pub fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
-    match text {
-        "0" | "0s" | "0ms" => Ok(Duration::ZERO),
-        text => parse_duration(text),
+    match parse_duration_or_zero(text)? {
+        Duration::ZERO => Err(format!("{text:?}: the duration must be longer than 0")),
+        length => Ok(length),
     }
 }
 
-/// One or several quantities of time, from nanoseconds to weeks.
-#[must_use]
-pub fn signed_duration(text: &str) -> Option<SignedDuration> {
-    let span: Span = text.trim().parse().ok()?;
-    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()
-}
-
-/// clap parser: `4096`, `64k`, `1MiB`, `8m`; units are binary.
+/// clap parser for a [size](quorate_units::size) that is not zero.
 ///
 /// # Errors
 /// A message that shows the accepted forms.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
-    let t = text.trim();
-    let split = t.find(|c: char| !c.is_ascii_digit()).unwrap_or(t.len());
-    let factor = match t[split..].trim().to_ascii_lowercase().as_str() {
-        "" | "b" => Some(1),
-        "k" | "kb" | "kib" => Some(1 << 10),
-        "m" | "mb" | "mib" => Some(1 << 20),
-        "g" | "gb" | "gib" => Some(1 << 30),
-        "t" | "tb" | "tib" => Some(1 << 40),
-        _ => None,
-    };
-    factor
-        .and_then(|f: u64| t[..split].parse::<u64>().ok()?.checked_mul(f))
-        .filter(|&n| n > 0)
-        .ok_or_else(|| format!("{text:?} is not a size: use 4096, 64KiB or 1MiB"))
+    match parse_bytes_or_zero(text)? {
+        0 => Err(format!("{text:?}: the size must be larger than 0")),
+        bytes => Ok(bytes),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        /// A size is printed with three digits, and `1d 00h` may hide 59 minutes.
+        #[test]
+        fn what_is_printed_can_be_typed(bits in any::<u64>(), shift in 1..64) {
+            let n = bits >> shift;
+            prop_assert!(parse_bytes_or_zero(&bytes(n)).unwrap().abs_diff(n) <= n / 100);
+            let length = Duration::from_nanos(n) + Duration::from_micros(1);
+            let typed = parse_duration(&duration(length)).unwrap();
+            prop_assert!(typed.abs_diff(length) <= length / 24);
+        }
+    }
 
     #[test]
     fn sizes() {
@@ -282,7 +265,7 @@ mod tests {
             assert_eq!(parse_bytes(text), Ok(n), "{text}");
         }
         for text in
-            ["", "k", "0", "-1", "1x", "1.5m", "99999999999999999999", "18446744073709551615k"]
+            ["", "k", "0", "-1", "1x", "1,5m", "99999999999999999999", "18446744073709551615k"]
         {
             assert!(parse_bytes(text).is_err(), "{text:?}");
         }

@@ -101,7 +101,7 @@ fn advice(error: &Error) -> Option<String> {
     }
     Some(match error.kind() {
         ErrorKind::NotAuthenticated => {
-            "name a certificate with --certificate and --key, or a token with --token-file".into()
+            "name a certificate with --certificate and --tls-key, or a token with --token-file".into()
         }
         ErrorKind::NotAllowed => {
             "quorate access explain shows what is allowed; an administrator can allow more with \

@@ -1,0 +1,126 @@
+//! Warns about numbers without a unit, and asks before such a number deletes data.
+//!
+//! Released scripts rely on seconds and bytes, so these numbers can't be refused. The options are
+//! found by their value names, `TIME` and `SIZE`, so that no command can forget the warning.
+
+use std::io::{self, IsTerminal};
+
+use clap::{Arg, ArgMatches, Command, parser::ValueSource};
+use quorate_kit::{
+    confirm,
+    exit::Failure,
+    output::{Output, json_text},
+};
+use quorate_units::{duration, moment, size};
+
+/// The options whose `TIME` is a point in time, not a duration.
+const MOMENTS: [&str; 3] = ["at", "from-timestamp", "to-timestamp"];
+
+/// The options that delete more data if their value is too small.
+const DELETING: [&str; 8] = [
+    "default-ttl",
+    "delete-idle",
+    "hold-bytes",
+    "keep",
+    "keep-deletions",
+    "max-age",
+    "max-bytes",
+    "ttl",
+];
+
+/// What was assumed about the values on a command line.
+#[derive(Debug, Default)]
+pub(crate) struct Assumptions {
+    warnings: Vec<String>,
+    may_delete: bool,
+}
+
+impl Assumptions {
+    /// `command` must be built, so that its subcommands have the global options.
+    pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Self {
+        // A link's --max-age only raises an alarm.
+        let is_mirror = matches.subcommand_name() == Some("mirror");
+        while let Some((name, below)) = matches.subcommand() {
+            command = command.find_subcommand(name).expect("clap has matched it");
+            matches = below;
+        }
+        let mut found = Self::default();
+        let mut is_confirmed = is_mirror;
+        for arg in command.get_arguments() {
+            let id = arg.get_id().as_str();
+            let long = arg.get_long().unwrap_or_default();
+            let name = match (matches.value_source(id), arg.get_env()) {
+                (None | Some(ValueSource::DefaultValue), _) => continue,
+                (Some(ValueSource::EnvVariable), Some(variable)) => variable.display().to_string(),
+                _ if arg.is_positional() => arg.to_string(),
+                _ => format!("--{long}"),
+            };
+            is_confirmed |= matches!(long, "yes" | "dry-run");
+            let values = matches.get_raw(id).into_iter().flatten();
+            for warning in values.filter_map(|value| warning(arg, value.to_str()?)) {
+                found.warnings.push(format!("{name}: {warning}"));
+                found.may_delete |= DELETING.contains(&long);
+            }
+        }
+        found.may_delete &= !is_confirmed;
+        found
+    }
+
+    /// Warns people before the command runs. On a terminal, asks if it may delete data.
+    pub fn confirm(&self, output: Output) -> Result<(), Failure> {
+        let asks = self.may_delete && io::stdin().is_terminal() && io::stderr().is_terminal();
+        if asks || !output.is_json() {
+            self.warnings.iter().for_each(|warning| output.remark(&format!("warning: {warning}")));
+        }
+        if asks {
+            confirm::ask("Data past this limit will be deleted. Continue?", "nothing was changed")?;
+        }
+        Ok(())
+    }
+
+    /// Warns programs after a success. After a failure, they expect only the error on stderr.
+    pub fn report_to_programs(&self, output: Output) {
+        if output.is_json() && !self.warnings.is_empty() {
+            output.remark(&json_text(&serde_json::json!({ "warnings": self.warnings }), false));
+        }
+    }
+}
+
+fn warning(arg: &Arg, value: &str) -> Option<String> {
+    match arg.get_value_names()?.first()?.as_str() {
+        "TIME" if arg.get_long().is_some_and(|long| MOMENTS.contains(&long)) => {
+            moment::warning(value)
+        }
+        "TIME" => duration::warning(value),
+        "SIZE" => size::warning(value),
+        "LEVEL" => duration::warning(value.strip_prefix("bounded:")?),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{any::TypeId, time::Duration};
+
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn every_duration_and_time_of_every_command_gets_its_warning() {
+        fn walk(command: &Command) {
+            for arg in command.get_arguments() {
+                let parsed = arg.get_value_parser().type_id();
+                let warning = warning(arg, "7").unwrap_or_default();
+                if parsed == TypeId::of::<Duration>() {
+                    assert!(warning.contains("7 seconds"), "{command} {}", arg.get_id());
+                }
+                if parsed == TypeId::of::<moment::Moment>() {
+                    assert!(warning.contains("1970"), "{command} {}", arg.get_id());
+                }
+            }
+            command.get_subcommands().for_each(walk);
+        }
+        walk(&crate::args::Cli::command());
+    }
+}
