@@ -179,6 +179,7 @@ type AppendPart struct {
 	// Options are the conditions of this part. The client does not choose producer ids here.
 	Options AppendOptions
 	// If are conditions on rows, at most 64. The log must then be a table, and the caller must be allowed to read it.
+	// A part with conditions may have no records, if another part has some. Its result has an empty range of offsets.
 	If []KeyCondition
 
 	// The log must be a table.
@@ -186,6 +187,8 @@ type AppendPart struct {
 	// The client has chosen the producer for this call.
 	ownProducer bool
 }
+
+func (p AppendPart) onlyChecks() bool { return len(p.Records) == 0 && len(p.If) > 0 }
 
 func (p AppendPart) conditions() *pb.AppendConditions {
 	conditions := p.Options.toWire()
@@ -246,12 +249,16 @@ func (c *Client) appendStep(
 	}
 	repeatable, ack := true, AckQuorum
 	for _, part := range parts {
+		ack = max(ack, part.Options.Ack)
+		if part.onlyChecks() {
+			request.Parts = append(request.Parts, &pb.AppendPart{Log: part.Log, Conditions: part.conditions()})
+			continue
+		}
 		batch, err := encode(part.Records)
 		if err != nil {
 			return nil, err
 		}
 		request.Parts = append(request.Parts, batch.toPart(part.Log, part.conditions()))
-		ack = max(ack, part.Options.Ack)
 		repeatable = repeatable && part.Options.Producer != ProducerID{}
 	}
 	ctx, cancel := c.limited(ctx)

@@ -190,6 +190,10 @@ func (c *Cache) local(keys []string, requested Consistency) (FoundMany, bool) {
 
 func (r Row) clone() Row {
 	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
+	r.NullHeaders = slices.Clone(r.NullHeaders)
+	if r.TTL != nil {
+		r.TTL = new(*r.TTL)
+	}
 	for at := range r.Headers {
 		r.Headers[at].Value = bytes.Clone(r.Headers[at].Value)
 	}

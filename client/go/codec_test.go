@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
@@ -54,9 +55,12 @@ func FuzzBatchesAreDecodedAsByGeneratedCode(f *testing.F) {
 		}
 		var expected []ReadRecord
 		for at, one := range wire.Records {
-			record := Record{Value: one.Value, Key: one.Key, Deleted: one.Deleted}
+			record := Record{Value: one.Value, Key: one.Key, Deleted: one.Deleted, NullValue: one.NullValue}
+if one.TimestampMs != nil {
+record.Timestamp = time.UnixMilli(*one.TimestampMs)
+}
 			for _, header := range one.Headers {
-				record.Headers = append(record.Headers, Header{header.Key, header.Value})
+				record.addHeader(Header{header.Key, header.Value}, header.NullValue)
 			}
 			expected = append(expected, ReadRecord{Record: record, Offset: 7 + uint64(at)})
 		}

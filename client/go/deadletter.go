@@ -125,9 +125,14 @@ func (l DeadLetter) label(record Record, log, cursor string) Record {
 		{"dead-letter-attempts", []byte(strconv.Itoa(l.Attempts))},
 		{"dead-letter-error", []byte(l.Error)},
 	}
-	own := slices.DeleteFunc(slices.Clone(record.Headers), func(header Header) bool {
-		return slices.ContainsFunc(origin, func(added Header) bool { return added.Name == header.Name })
-	})
+	original := record
+	record.Headers, record.NullHeaders = nil, nil
+	for at, header := range original.Headers {
+		if !slices.ContainsFunc(origin, func(added Header) bool { return added.Name == header.Name }) {
+			record.addHeader(header, original.isNullHeader(at))
+		}
+	}
+	own := record.Headers
 	for _, added := range [][]Header{origin, origin[:len(origin)-1]} {
 		if record.Headers = slices.Concat(own, added); record.check() == nil {
 			return record

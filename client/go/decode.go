@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"errors"
+	"time"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -56,20 +57,26 @@ func (r *Record) decode(message []byte) error {
 		case 2<<3 | lengthPrefixed:
 			r.Key = value
 		case 3<<3 | lengthPrefixed:
-			var header Header
-			if err := header.decode(value); err != nil {
+			if err := r.decodeHeader(value); err != nil {
 				return err
 			}
-			r.Headers = append(r.Headers, header)
 		case 4<<3 | varint:
 			deleted, _ := protowire.ConsumeVarint(value)
 			r.Deleted = deleted != 0
+		case 5<<3 | varint:
+			ms, _ := protowire.ConsumeVarint(value)
+			r.Timestamp = time.UnixMilli(protowire.DecodeZigZag(ms))
+		case 6<<3 | varint:
+			null, _ := protowire.ConsumeVarint(value)
+			r.NullValue = null != 0
 		}
 	}
 	return nil
 }
 
-func (h *Header) decode(message []byte) error {
+func (r *Record) decodeHeader(message []byte) error {
+	var h Header
+	var null uint64
 	for len(message) > 0 {
 		tag, value, size := nextField(message)
 		switch message = message[size:]; tag {
@@ -82,9 +89,19 @@ func (h *Header) decode(message []byte) error {
 			h.Name = string(value)
 		case 2<<3 | lengthPrefixed:
 			h.Value = nilIfEmpty(value)
+		case 3<<3 | varint:
+			null, _ = protowire.ConsumeVarint(value)
 		}
 	}
+	r.addHeader(h, null != 0)
 	return nil
+}
+
+func (r *Record) addHeader(header Header, isNull bool) {
+	if isNull {
+		r.NullHeaders = append(r.NullHeaders, len(r.Headers))
+	}
+	r.Headers = append(r.Headers, header)
 }
 
 func nilIfEmpty(value []byte) []byte {

@@ -204,7 +204,9 @@ func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart, deadLetter
 	for at, producer := range producers {
 		switch {
 		case err == nil:
-			producer.next++
+			if !parts[at].onlyChecks() {
+				producer.next++
+			}
 			producer.used = time.Now()
 			c.returnProducer(parts[at].Log, producer)
 		case err.Effect == EffectNone && producer.next > 0:

@@ -37,7 +37,7 @@ func TestRecordsAreEncodedAsTheProtocolSays(t *testing.T) {
 	}
 }
 
-func TestTimestampsAndNullValuesOfRecordsAreSkipped(t *testing.T) {
+func TestTimestampsAndNullValuesOfRecordsAreKept(t *testing.T) {
 	stored, err := proto.Marshal(&pb.RecordBatch{Records: []*pb.Record{
 		{NullValue: true, TimestampMs: proto.Int64(-1), Headers: []*pb.Header{{Key: "h", NullValue: true}}},
 		{Value: []byte("v"), TimestampMs: proto.Int64(1 << 41)},
@@ -47,7 +47,11 @@ func TestTimestampsAndNullValuesOfRecordsAreSkipped(t *testing.T) {
 	}
 	read, err := decodeBatch(nil, stored, ReadRecord{})
 	if err != nil || len(read) != 2 || read[0].Value != nil || read[0].Headers[0].Name != "h" || string(read[1].Value) != "v" {
-		t.Errorf("%v: %+v", err, read)
+		t.Fatalf("%v: %+v", err, read)
+	}
+	again, failure := encode([]Record{read[0].Record, read[1].Record})
+	if failure != nil || !bytes.Equal(again.bytes, stored) {
+		t.Errorf("%v: %x instead of %x", failure, again.bytes, stored)
 	}
 }
 

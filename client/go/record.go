@@ -39,6 +39,16 @@ type Record struct {
 	// Deleted marks the key as deleted, for readers that keep only the newest record of each key. Such a record
 	// has a key and no value. The log itself keeps all records of a key.
 	Deleted bool
+	// NullValue: the value is null rather than empty, as Kafka's clients see it. It applies only to a record without a
+	// key and a value. A key with a null value is Deleted.
+	NullValue bool
+	// NullHeaders are the indexes of the empty Headers whose value is null.
+	NullHeaders []int
+	// Timestamp is the writer's time for the record, as Kafka's clients set it, in whole milliseconds. Zero: none.
+	Timestamp time.Time
+	// TTL is the time after which the record's row expires, or [NeverExpire]. nil: the table's default. Only tables
+	// accept it. A [Row] has it, but a [ReadRecord] doesn't, so that it can be appended to any log.
+	TTL *time.Duration
 }
 
 // Header is a name and a value in addition to a record's content.
@@ -122,6 +132,9 @@ func (r *Record) check() *Error {
 	if r.Deleted && (len(r.Value) > 0 || r.Key == nil) {
 		return newError(ErrInvalid, "a record that deletes its key has a key and no value")
 	}
+	if r.TTL != nil && (*r.TTL <= 0 || r.Deleted) {
+		return newError(ErrInvalid, "a time to live must be positive, and a deletion can't have one")
+	}
 	if err := within("a record key of", len(r.Key), "MAX_KEY_BYTES", MaxKeyBytes); err != nil {
 		return err
 	}
@@ -182,8 +195,17 @@ func appendRecords(out []byte, records []Record) []byte {
 	return out
 }
 
-func (h *Header) size() int {
+func (r *Record) isNull() bool { return r.NullValue && r.Key == nil && len(r.Value) == 0 }
+
+func (r *Record) isNullHeader(at int) bool {
+	return len(r.Headers[at].Value) == 0 && slices.Contains(r.NullHeaders, at)
+}
+
+func (h *Header) size(isNull bool) int {
 	size := 0
+	if isNull {
+		size += protowire.SizeTag(3) + protowire.SizeVarint(1)
+	}
 	if h.Name != "" {
 		size += protowire.SizeTag(1) + protowire.SizeBytes(len(h.Name))
 	}
@@ -202,10 +224,19 @@ func (r *Record) size() int {
 		size += protowire.SizeTag(2) + protowire.SizeBytes(len(r.Key))
 	}
 	for at := range r.Headers {
-		size += protowire.SizeTag(3) + protowire.SizeBytes(r.Headers[at].size())
+		size += protowire.SizeTag(3) + protowire.SizeBytes(r.Headers[at].size(r.isNullHeader(at)))
 	}
 	if r.Deleted {
 		size += protowire.SizeTag(4) + protowire.SizeVarint(1)
+	}
+	if !r.Timestamp.IsZero() {
+		size += protowire.SizeTag(5) + protowire.SizeVarint(protowire.EncodeZigZag(r.Timestamp.UnixMilli()))
+	}
+	if r.isNull() {
+		size += protowire.SizeTag(6) + protowire.SizeVarint(1)
+	}
+	if r.TTL != nil {
+		size += protowire.SizeTag(7) + protowire.SizeVarint(ttlToWire(*r.TTL))
 	}
 	return size
 }
@@ -222,7 +253,7 @@ func (r *Record) appendTo(out []byte) []byte {
 	for at := range r.Headers {
 		header := &r.Headers[at]
 		out = protowire.AppendTag(out, 3, protowire.BytesType)
-		out = protowire.AppendVarint(out, uint64(header.size()))
+		out = protowire.AppendVarint(out, uint64(header.size(r.isNullHeader(at))))
 		if header.Name != "" {
 			out = protowire.AppendTag(out, 1, protowire.BytesType)
 			out = protowire.AppendString(out, header.Name)
@@ -231,10 +262,25 @@ func (r *Record) appendTo(out []byte) []byte {
 			out = protowire.AppendTag(out, 2, protowire.BytesType)
 			out = protowire.AppendBytes(out, header.Value)
 		}
+		if r.isNullHeader(at) {
+			out = appendNumber(out, 3, 1)
+		}
 	}
 	if r.Deleted {
-		out = protowire.AppendTag(out, 4, protowire.VarintType)
-		out = protowire.AppendVarint(out, 1)
+		out = appendNumber(out, 4, 1)
+	}
+	if !r.Timestamp.IsZero() {
+		out = appendNumber(out, 5, protowire.EncodeZigZag(r.Timestamp.UnixMilli()))
+	}
+	if r.isNull() {
+		out = appendNumber(out, 6, 1)
+	}
+	if r.TTL != nil {
+		out = appendNumber(out, 7, ttlToWire(*r.TTL))
 	}
 	return out
+}
+
+func appendNumber(out []byte, field protowire.Number, value uint64) []byte {
+	return protowire.AppendVarint(protowire.AppendTag(out, field, protowire.VarintType), value)
 }

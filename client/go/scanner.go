@@ -6,6 +6,8 @@ import (
 	"iter"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pb "quorate/internal/quoratev1"
 )
@@ -24,6 +26,10 @@ type ScanOptions struct {
 	MaxRows uint64
 	// Consistency says how fresh the answer must be. Default: the log's own level.
 	Consistency Consistency
+	// Reverse returns the same range of keys, from the highest one down. It can't be combined with FromOffset.
+	Reverse bool
+	// KeysOnly leaves out values and headers. Nodes before 0.9.0 still send them.
+	KeysOnly bool
 }
 
 // Scanner is a scan in progress. All rows are from one state, which only one node holds, for at most five minutes. So
@@ -67,6 +73,8 @@ func (t *Table) scan(ctx context.Context, options ScanOptions) (*Scanner, *Error
 				ToKey:       nilIfEmpty([]byte(options.ToKey)),
 				FromOffset:  options.FromOffset,
 				MaxRows:     options.MaxRows,
+Reverse: options.Reverse,
+KeysOnly: options.KeysOnly,
 				Consistency: required.toWire(),
 				Incarnation: optional(t.incarnation),
 			})
@@ -82,19 +90,23 @@ func (t *Table) scan(ctx context.Context, options ScanOptions) (*Scanner, *Error
 func scanRequest(request *pb.ScanTableRequest) streamRequest {
 	return func(ctx context.Context, stub pb.LogServiceClient) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 		stream, err := stub.ScanTable(ctx, request)
-		return scanStream{stream}, err
+		return scanStream{stream, request.Reverse}, err
 	}
 }
 
 // Presents a scan to a feed as a read that has rows.
 type scanStream struct {
 	grpc.ServerStreamingClient[pb.ScanTableResponse]
+	reverse bool
 }
 
 func (s scanStream) Recv() (*pb.ReadResponse, error) {
 	response, err := s.ServerStreamingClient.Recv()
 	if err != nil {
 		return nil, err
+	}
+	if s.reverse && response.Header != nil && !response.Reversed {
+		return nil, status.Error(codes.Unimplemented, "a scan in reverse needs version 0.9.0 on all nodes")
 	}
 	return &pb.ReadResponse{Header: response.Header, Rows: response.Rows}, nil
 }

@@ -7,8 +7,8 @@ import (
 	pb "quorate/internal/quoratev1"
 )
 
-// Table is a log that also keeps the latest record of each key, as a [Row]. Rows stay until their key is deleted, even
-// if their records are trimmed. A key is any string of at most 4 KiB; it need not be UTF-8.
+// Table is a log that also keeps the latest record of each key, as a [Row]. Rows stay until they are deleted or expire,
+// even if their records are trimmed. A key is any string of at most 4 KiB; it need not be UTF-8.
 //
 // Calls fail with [ErrInvalid] if the log is not a table. All methods may be called from several goroutines.
 type Table struct {
@@ -43,7 +43,13 @@ func rowFromWire(row *pb.Row) Row {
 	wire := row.GetRecord()
 	record := Record{Value: nilIfEmpty(wire.GetValue()), Key: wire.GetKey(), Deleted: wire.GetDeleted()}
 	for _, header := range wire.GetHeaders() {
-		record.Headers = append(record.Headers, Header{header.Key, nilIfEmpty(header.Value)})
+		record.addHeader(Header{header.Key, nilIfEmpty(header.Value)}, header.NullValue)
+	}
+	if wire != nil && wire.TimestampMs != nil {
+		record.Timestamp = time.UnixMilli(*wire.TimestampMs)
+	}
+	if wire != nil && wire.TtlMs != nil {
+		record.TTL = new(ttlFromWire(*wire.TtlMs))
 	}
 	return Row{record, row.Offset, unixTime(row.TimestampMs)}
 }
@@ -79,7 +85,7 @@ func (t *Table) Get(ctx context.Context, key string, consistency Consistency) (F
 	return only(t.GetMany(ctx, []string{key}, consistency))
 }
 
-// GetMany returns the rows of 1 to 1,000 keys. It fails with [ErrInvalid] if they are larger than 4 MiB together.
+// GetMany returns the rows of up to 1,000 keys. It fails with [ErrInvalid] if they are larger than 4 MiB together.
 func (t *Table) GetMany(ctx context.Context, keys []string, consistency Consistency) (FoundMany, error) {
 	ctx, cancel := t.client.limited(ctx)
 	defer cancel()

@@ -13,12 +13,18 @@ type TableLimits struct {
 	MaxBytes uint64
 	// KeepDeletions is how long deletions are remembered for [ScanOptions.FromOffset]. 0: one day.
 	KeepDeletions time.Duration
+	// DefaultTTL: rows without a [Record.TTL] expire this long after they were written. 0: a new table has none, and
+	// [Client.SetTableLimits] keeps the current one. [NeverExpire] removes it.
+	DefaultTTL time.Duration
 }
 
 func (l TableLimits) toWire() *pb.TableLimits {
 	wire := &pb.TableLimits{MaxBytes: optional(l.MaxBytes)}
 	if l.KeepDeletions > 0 {
 		wire.KeepDeletionsMs = new(uint64(l.KeepDeletions / time.Millisecond))
+	}
+	if l.DefaultTTL > 0 {
+		wire.DefaultTtlMs = new(ttlToWire(l.DefaultTTL))
 	}
 	return wire
 }
@@ -37,7 +43,11 @@ func tableFromWire(table *pb.TableInfo) *TableInfo {
 	if table == nil {
 		return nil
 	}
-	limits := TableLimits{table.Limits.GetMaxBytes(), milliseconds(table.Limits.GetKeepDeletionsMs())}
+	limits := TableLimits{
+		MaxBytes: table.Limits.GetMaxBytes(),
+		KeepDeletions: milliseconds(table.Limits.GetKeepDeletionsMs()),
+		DefaultTTL: milliseconds(table.Limits.GetDefaultTtlMs()),
+	}
 	return &TableInfo{table.Keys, table.Bytes, limits, table.Incomplete}
 }
 
@@ -49,6 +59,9 @@ func tableFromWire(table *pb.TableInfo) *TableInfo {
 func (c *Client) CreateTable(
 	ctx context.Context, name string, options CreateOptions, limits TableLimits,
 ) (CreatedLog, error) {
+	if err := limits.checkTTL(); err != nil {
+		return CreatedLog{}, err
+	}
 	created, err := c.create(ctx, name, options, limits.toWire())
 	if err != nil {
 		return CreatedLog{}, err
@@ -62,13 +75,19 @@ func (c *Client) CreateTable(
 		return CreatedLog{}, newError(ErrUnsupported, format, name).withEffect(effect)
 	}
 	c.hasTables.Store(true)
+	if err := limits.confirmTTL(created.LogInfo); err != nil && created.New {
+		return CreatedLog{}, err
+	}
 	return created, nil
 }
 
-// SetTableLimits replaces all limits of a table. A table that exceeds the new limits keeps its rows.
+// SetTableLimits replaces the limits of a table. A table that exceeds the new limits keeps its rows.
 func (c *Client) SetTableLimits(
 	ctx context.Context, name string, limits TableLimits, options ChangeOptions,
 ) (LogInfo, error) {
+	if err := limits.checkTTL(); err != nil {
+		return LogInfo{}, err
+	}
 	request := &pb.SetTableLimitsRequest{Name: name, Limits: limits.toWire(), Incarnation: optional(options.Incarnation)}
 	answer, at, err := perform(ctx, c, writeCall(name, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetTableLimitsResponse, error) {
@@ -81,7 +100,8 @@ func (c *Client) SetTableLimits(
 		return LogInfo{}, incomplete("log", at)
 	}
 	c.routing.confirm(name, at, answer.Stamp)
-	return logFromWire(answer.Log), nil
+	log := logFromWire(answer.Log)
+	return log, limits.confirmTTL(log)
 }
 
 // Refuses conditions on keys unless the nodes check them. Releases without tables would append regardless. A cluster

@@ -3,6 +3,7 @@ package quorate
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 )
 
@@ -19,6 +20,9 @@ func IfOffset(key string, offset uint64) KeyCondition { return KeyCondition{key,
 
 // IfAbsent requires that the key has no row.
 func IfAbsent(key string) KeyCondition { return KeyCondition{Key: key} }
+
+// IfPresent requires that the key has a row, whichever it is.
+func IfPresent(key string) KeyCondition { return IfOffset(key, math.MaxUint64) }
 
 // Put returns a record that sets the row of a key.
 func Put(key string, value []byte) Record { return Record{Key: []byte(key), Value: value} }
@@ -63,7 +67,7 @@ func (c *Client) WriteTables(ctx context.Context, parts ...AppendPart) ([]Append
 	for at := range parts {
 		part := &parts[at]
 		part.table = true
-		if part.Options.Producer == (ProducerID{}) {
+		if part.Options.Producer == (ProducerID{}) && !part.onlyChecks() {
 			if part.Options.Sequence != 0 {
 				return nil, newError(ErrInvalid, "a sequence needs a producer id")
 			}
@@ -77,7 +81,9 @@ func (c *Client) WriteTables(ctx context.Context, parts ...AppendPart) ([]Append
 func (s *Session) WriteTables(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
 	all, err := s.client.WriteTables(ctx, parts...)
 	for at, appended := range all {
-		s.Observe(parts[at].Log, appended)
+		if !parts[at].onlyChecks() {
+			s.Observe(parts[at].Log, appended)
+		}
 	}
 	return all, err
 }

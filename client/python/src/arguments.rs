@@ -162,17 +162,22 @@ pub fn conditions(
 
 /// The log, records and conditions of a `quorate.Part` or a `quorate.Write`.
 pub fn part(part: &Bound<'_, PyAny>) -> PyResult<AppendPart> {
-    let number = |name: &str| part.getattr(name)?.extract::<Option<Number>>();
     Ok(AppendPart {
         log: part.getattr("log")?.extract()?,
         batch: pack(&part.getattr("records")?)?,
-        options: conditions(
-            number("expected_offset")?,
-            number("writer_epoch")?,
-            number("incarnation")?,
-            part.getattr("producer")?.extract()?,
-        ),
+        options: part_conditions(part)?,
     })
+}
+
+/// The conditions that a `quorate.Part` or a `quorate.Write` has for its log as a whole.
+pub fn part_conditions(part: &Bound<'_, PyAny>) -> PyResult<AppendOptions> {
+    let number = |name: &str| part.getattr(name)?.extract::<Option<Number>>();
+    Ok(conditions(
+        number("expected_offset")?,
+        number("writer_epoch")?,
+        number("incarnation")?,
+        part.getattr("producer")?.extract()?,
+    ))
 }
 
 pub fn route(name: &str) -> PyResult<Route> {

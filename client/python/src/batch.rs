@@ -1,14 +1,14 @@
 //! Records that were read. They are decoded in tasks of the runtime, and copied into Python's
 //! `bytes` when Python takes them: a slice would keep its whole batch in memory.
 
-use std::{sync::Arc, vec};
+use std::vec;
 
 use bytes::Bytes;
 use pyo3::{
     prelude::*,
     types::{PyBytes, PyIterator, PyList},
 };
-use quorate_client::{ProducerId, ReadBatch};
+use quorate_client::{ProducerId, ReadBatch, RecordDetails};
 
 /// A record that was read.
 #[pyclass(frozen, module = "quorate")]
@@ -22,8 +22,7 @@ pub struct ReadRecord {
     #[pyo3(get)]
     pub key: Option<Py<PyBytes>>,
     pub headers: Vec<(String, Bytes)>,
-    #[pyo3(get)]
-    pub deleted: bool,
+    pub details: RecordDetails,
 }
 
 impl ReadRecord {
@@ -38,6 +37,26 @@ impl ReadRecord {
     fn headers<'py>(&self, py: Python<'py>) -> Vec<(&str, Bound<'py, PyBytes>)> {
         let headers = self.headers.iter();
         headers.map(|(name, value)| (name.as_str(), PyBytes::new(py, value))).collect()
+    }
+
+    #[getter]
+    fn deleted(&self) -> bool {
+        self.details.deleted
+    }
+
+    #[getter]
+    fn record_timestamp_ms(&self) -> Option<i64> {
+        self.details.timestamp_ms
+    }
+
+    #[getter]
+    fn null_value(&self) -> bool {
+        self.details.null_value
+    }
+
+    #[getter]
+    fn null_headers(&self) -> Vec<usize> {
+        self.details.null_headers.clone()
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
@@ -59,25 +78,20 @@ struct Origin {
 
 /// The records of a batch that nobody has taken yet.
 pub struct Decoded {
-    records: vec::IntoIter<quorate_client::ReadRecord>,
-    /// Offsets of records that mark their key as deleted.
-    deletions: Arc<[u64]>,
+    records: vec::IntoIter<Taken>,
     origin: Origin,
     next_offset: u64,
 }
 
 impl Decoded {
     pub fn of(batch: &ReadBatch) -> quorate_client::Result<Self> {
-        let records: Vec<_> = batch.records().collect::<quorate_client::Result<_>>()?;
-        // Finding deletions decodes the batch once more, so look only if there may be one.
-        let may_delete = |read: &quorate_client::ReadRecord| {
-            read.record.key.is_some() && read.record.value.is_empty()
-        };
-        let deletions =
-            if records.iter().any(may_delete) { batch.deletions()? } else { Vec::new() };
+        let records = batch.detailed_records().map(|record| {
+            let (read, details) = record?;
+            let details = (details != RecordDetails::default()).then(|| Box::new(details));
+            Ok(Taken { read, details })
+        });
         Ok(Self {
-            records: records.into_iter(),
-            deletions: deletions.into(),
+            records: records.collect::<quorate_client::Result<Vec<_>>>()?.into_iter(),
             origin: Origin { writer_epoch: batch.writer_epoch(), producer: batch.producer() },
             next_offset: batch.offsets().end,
         })
@@ -85,9 +99,7 @@ impl Decoded {
 
     /// Takes the next record.
     pub fn next(&mut self) -> Option<Taken> {
-        let read = self.records.next()?;
-        let deleted = self.deletions.binary_search(&read.offset).is_ok();
-        Some(Taken { read, deleted })
+        self.records.next()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -100,9 +112,11 @@ impl Decoded {
 }
 
 /// A record on its way to Python.
+#[derive(Clone)]
 pub struct Taken {
     read: quorate_client::ReadRecord,
-    deleted: bool,
+    /// Most records have none.
+    details: Option<Box<RecordDetails>>,
 }
 
 impl Taken {
@@ -118,7 +132,7 @@ impl Taken {
             value: PyBytes::new(py, &record.value).unbind(),
             key: record.key.map(|key| PyBytes::new(py, &key).unbind()),
             headers: record.headers,
-            deleted: self.deleted,
+            details: self.details.map(|details| *details).unwrap_or_default(),
         }
     }
 }
@@ -126,22 +140,21 @@ impl Taken {
 /// Several records at once.
 #[pyclass(frozen, sequence, module = "quorate")]
 pub struct Batch {
-    records: Vec<quorate_client::ReadRecord>,
-    deletions: Arc<[u64]>,
+    records: Vec<Taken>,
     origin: Origin,
 }
 
 impl From<Decoded> for Batch {
     fn from(decoded: Decoded) -> Self {
-        let Decoded { records, deletions, origin, .. } = decoded;
-        Self { records: records.collect(), deletions, origin }
+        let Decoded { records, origin, .. } = decoded;
+        Self { records: records.collect(), origin }
     }
 }
 
 impl Batch {
     /// Batches are never empty.
     fn first(&self) -> &quorate_client::ReadRecord {
-        &self.records[0]
+        &self.records[0].read
     }
 }
 
@@ -181,14 +194,11 @@ impl Batch {
     }
 
     fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        PyList::new(py, self.records.iter().map(|read| PyBytes::new(py, &read.record.value)))
+        PyList::new(py, self.records.iter().map(|taken| PyBytes::new(py, &taken.read.record.value)))
     }
 
     fn records<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        let records = self.records.iter().map(|read| {
-            let deleted = self.deletions.binary_search(&read.offset).is_ok();
-            Taken { read: read.clone(), deleted }.into_record(py)
-        });
+        let records = self.records.iter().map(|taken| taken.clone().into_record(py));
         let records = records.map(|record| Bound::new(py, record)).collect::<PyResult<Vec<_>>>()?;
         PyList::new(py, records)
     }

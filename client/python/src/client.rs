@@ -497,6 +497,7 @@ impl Client {
         level: Option<ReadLevel>,
         retention: Option<Limits>,
         limits: Option<RowLimits>,
+        default_ttl: Option<table::Ttl>,
     ) -> PyResult<Pending> {
         let options = TableOptions {
             if_absent,
@@ -504,7 +505,17 @@ impl Client {
             retention: retention.map(|limits| limits.0),
             limits: limits.map(|limits| limits.0).unwrap_or_default(),
         };
-        self.call(py, |client| async move { client.create_table(&name, &options).await })
+        self.call(py, |client| async move {
+            match default_ttl.and_then(table::Ttl::finite) {
+                Some(ttl) => client.create_table_with_ttl(&name, &options, ttl).await,
+                None => client.create_table(&name, &options).await,
+            }
+        })
+    }
+
+    fn set_default_ttl(&self, py: Python<'_>, name: String, ttl: Option<table::Ttl>, incarnation: Option<Number>) -> PyResult<Pending> {
+        let ttl = ttl.and_then(table::Ttl::finite);
+        self.call(py, |client| async move { client.set_default_ttl(&name, ttl, plain(incarnation)).await })
     }
 
     fn set_table_limits(
@@ -554,7 +565,9 @@ impl Client {
             let appended = client.write_tables(all).await;
             drop(append);
             if let (Some(session), Ok(appended)) = (session, &appended) {
-                logs.iter().zip(appended).for_each(|(log, one)| session.observe(log, one));
+                for (log, one) in logs.iter().zip(appended) {
+// A write with only conditions has changed nothing.
+if one.next_offset > one.first_offset { session.observe(log, one); } }
             }
             appended
         })

@@ -140,8 +140,9 @@ impl Seen {
             draft = draft.revise(draft.value.clone()).map_err(Failure::Sdk)?;
         }
         let Draft { key, value, context } = draft;
-        let deleted = value.is_none();
+        let mut details = quorate_client::RecordDetails::default();
+        details.deleted = value.is_none();
         let record = quorate_client::Record::new(value.unwrap_or_default()).with_key(key);
-        Ok(Record { record: record.with_header(CONTEXT_HEADER, context), deleted })
+        Ok(Record { record: record.with_header(CONTEXT_HEADER, context), details })
     }
 }

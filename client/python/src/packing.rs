@@ -85,13 +85,7 @@ impl Copied {
         for item in self.items {
             match item {
                 Item::Plain(end) => batch.push(values.slice(mem::replace(&mut begin, end)..end))?,
-                Item::Full(full) => match full.record {
-                    record if full.deleted => batch.push_deletion_with_headers(
-                        record.key.unwrap_or_default(),
-                        record.headers,
-                    )?,
-                    record => batch.push(record)?,
-                },
+                Item::Full(full) => batch.push_detailed(full.record, &full.details)?,
             }
         }
         batch.build()

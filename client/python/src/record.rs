@@ -10,28 +10,35 @@ use pyo3::{
         PyTuple,
     },
 };
+use quorate_client::RecordDetails;
 
-use crate::{batch::ReadRecord, failure::Failure};
+use crate::{batch::ReadRecord, failure::Failure, table::Ttl};
 
 /// A record to append, with a key or headers.
 #[pyclass(frozen, eq, module = "quorate")]
 #[derive(Clone, PartialEq)]
 pub struct Record {
-    /// Without a value if `deleted`.
+    /// Without a value if it is a deletion.
     pub record: quorate_client::Record,
-    pub deleted: bool,
+    pub details: RecordDetails,
 }
 
 #[pymethods]
 impl Record {
     #[new]
-    #[pyo3(signature = (value = None, *, key = None, headers = None, deleted = false))]
+    #[pyo3(signature = (value = None, *, key = None, headers = None, deleted = false, ttl = None, record_timestamp_ms = None))]
     fn new(
         value: Option<&Bound<'_, PyAny>>,
         key: Option<&Bound<'_, PyAny>>,
         headers: Option<&Bound<'_, PyAny>>,
         deleted: bool,
+        ttl: Option<Ttl>,
+        record_timestamp_ms: Option<i64>,
     ) -> PyResult<Self> {
+        let mut details = RecordDetails::default();
+        details.deleted = deleted;
+        details.ttl_ms = ttl.map(|ttl| ttl.ms);
+        details.timestamp_ms = record_timestamp_ms;
         if deleted && (key.is_none() || value.is_some()) {
             let message = "a record that marks a key as deleted has a key and no value";
             return Err(Failure::Invalid(message.to_owned()).into());
@@ -40,9 +47,9 @@ impl Record {
             if !deleted {
                 return Err(PyTypeError::new_err("a record needs a value, which may be empty"));
             }
-            return Self::of(Bytes::new(), key, headers, deleted);
+            return Self::of(Bytes::new(), key, headers, details);
         };
-        Self::of(encode(value)?, key, headers, deleted)
+        Self::of(encode(value)?, key, headers, details)
     }
 
     #[getter]
@@ -63,11 +70,21 @@ impl Record {
 
     #[getter]
     fn deleted(&self) -> bool {
-        self.deleted
+        self.details.deleted
+    }
+
+    #[getter]
+    fn ttl(&self) -> Option<f64> {
+        self.details.ttl_ms.map(Ttl::seconds)
+    }
+
+    #[getter]
+    fn record_timestamp_ms(&self) -> Option<i64> {
+        self.details.timestamp_ms
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let mut text = match self.deleted {
+        let mut text = match self.details.deleted {
             true => "Record(deleted=True".to_owned(),
             false => format!("Record({}", self.value(py).repr()?),
         };
@@ -86,7 +103,7 @@ impl Record {
         value: Bytes,
         key: Option<&Bound<'_, PyAny>>,
         headers: Option<&Bound<'_, PyAny>>,
-        deleted: bool,
+        details: RecordDetails,
     ) -> PyResult<Self> {
         let mut record = quorate_client::Record::new(value);
         record.key = key.map(bytes).transpose()?;
@@ -101,12 +118,14 @@ impl Record {
                 record.headers.push((name, bytes(&value)?));
             }
         }
-        Ok(Self { record, deleted })
+        Ok(Self { record, details })
     }
 
     /// The record that a mapping such as `{"key": "k", "value": {"id": 1}}` describes.
     pub fn from_fields(fields: &Bound<'_, PyMapping>) -> PyResult<Self> {
         let (mut value, mut key, mut headers, mut deleted) = (None, None, None, None);
+        let mut ttl = None;
+        let mut timestamp_ms = None;
         for item in fields.items()? {
             let (name, field) = item.extract::<(Bound<'_, PyAny>, Option<Bound<'_, PyAny>>)>()?;
             match name.extract::<&str>() {
@@ -114,15 +133,18 @@ impl Record {
                 Ok("key") => key = field,
                 Ok("headers") => headers = field,
                 Ok("deleted") => deleted = field.map(|field| field.extract()).transpose()?,
+                Ok("ttl") => ttl = field.map(|field| field.extract()).transpose()?,
+                Ok("record_timestamp_ms") => timestamp_ms = field.map(|field| field.extract()).transpose()?,
                 _ => {
                     return Err(PyTypeError::new_err(format!(
-                        "a record has no field {name:?}, only 'value', 'key', 'headers' and 'deleted'; \
+                        "a record has no field {name:?}, only 'value', 'key', 'headers', 'deleted', \
+                         'ttl' and 'record_timestamp_ms'; \
                          to store a document, pass {{'value': document}}"
                     )));
                 }
             }
         }
-        Self::new(value.as_ref(), key.as_ref(), headers.as_ref(), deleted.unwrap_or(false))
+        Self::new(value.as_ref(), key.as_ref(), headers.as_ref(), deleted.unwrap_or(false), ttl, timestamp_ms)
     }
 
     /// The same record, to be appended again.
@@ -131,7 +153,10 @@ impl Record {
         let mut record = quorate_client::Record::new(copy(&read.value));
         record.key = read.key.as_ref().map(copy);
         record.headers = read.headers.clone();
-        Self { record, deleted: read.deleted }
+        let mut details = read.details.clone();
+        // Only a table would accept it.
+        details.ttl_ms = None;
+        Self { record, details }
     }
 }
 

@@ -12,7 +12,9 @@ import { checkFields } from "./checks.js";
 import { type Acknowledgement, encodeAcknowledgement } from "./claims.js";
 import { inDoubt, invalid, isKind, QuorateError } from "./errors.js";
 import { call, defined, type Request, type Transport, withJson } from "./http.js";
+import { KeyOrder } from "./key-order.js";
 import { type Content, field, type NewRecord, toWire } from "./records.js";
+import { encodeKey } from "./rows.js";
 
 /** The records of an atomic append for one log. */
 export interface Part extends Conditions {
@@ -24,11 +26,17 @@ export interface Part extends Conditions {
   keys?: readonly KeyCondition[];
 }
 
+/** Conditions on a table that an atomic append does not change. Its result has an empty range of offsets. */
+export interface Check extends Conditions {
+  log: string;
+  keys: readonly KeyCondition[];
+}
+
 /** What the row of a key must be. The part need not have a record with this key. */
 export interface KeyCondition {
   key: Content;
-  /** The offset of the key's row. With `null`, the key must have no row. */
-  offset: number | null;
+  /** The offset of the key's row. With `null`, the key must have no row; with `"any"`, it must have one. */
+  offset: number | null | "any";
 }
 
 /** Settings of an atomic append. */
@@ -46,6 +54,11 @@ interface Answer {
   durable_on?: number[];
 }
 
+interface EncodedPart {
+  log: string;
+  records: unknown[];
+}
+
 interface Sequence {
   producer: string;
   sequence: number;
@@ -55,12 +68,23 @@ interface Sequence {
 export class AtomicAppends {
   /** By log: the producers that no call is using, and whose next sequence is certain. */
   readonly #idle = new Map<string, Sequence[]>();
+  readonly #order = new KeyOrder();
 
   constructor(readonly defaults: Durability) {}
 
-  async append(transport: Transport, parts: readonly Part[], options: AppendMultiOptions): Promise<Appended[]> {
+  async append(transport: Transport, parts: readonly (Part | Check)[], options: AppendMultiOptions): Promise<Appended[]> {
     checkFields("the options of appendMulti", options, [...DURABILITY, "acknowledgements", "idempotencyKey", "signal"]);
     const encoded = encodeParts(parts);
+    const keys = parts.flatMap(changedRows);
+    if (keys.length === 0) {
+      return this.#sendOnce(transport, encoded, options);
+    }
+    const settings = { ...options };
+    const send = (timeoutMs: number): Promise<Appended[]> => this.#sendOnce({ ...transport, timeoutMs }, encoded, settings);
+    return this.#order.run(keys, transport.timeoutMs, options.signal, send);
+  }
+
+  async #sendOnce(transport: Transport, encoded: EncodedPart[], options: AppendMultiOptions): Promise<Appended[]> {
     if (options.idempotencyKey !== undefined) {
       return this.#send(transport, encoded, options);
     }
@@ -86,12 +110,14 @@ export class AtomicAppends {
 
   async #sendNumbered(
     transport: Transport,
-    parts: (Sequence & { log: string })[],
+    parts: (Sequence & EncodedPart)[],
     options: AppendMultiOptions,
   ): Promise<Appended[]> {
     const putBack = (used: number): void => {
-      for (const { log, producer, sequence } of parts) {
-        this.#idle.set(log, [...(this.#idle.get(log) ?? []), { producer, sequence: sequence + used }]);
+      for (const { log, producer, sequence, records } of parts) {
+        // A part that only checks does not use its sequence.
+        const next = records.length === 0 ? sequence : sequence + used;
+        this.#idle.set(log, [...(this.#idle.get(log) ?? []), { producer, sequence: next }]);
       }
     };
     try {
@@ -139,16 +165,28 @@ function newSequence(): Sequence {
   return { producer: randomId(), sequence: 0 };
 }
 
-function encodeParts(parts: readonly Part[]): { log: string }[] {
+/** Names the rows that a part changes, if it is known to be for a table. */
+function changedRows(part: Part | Check): string[] {
+  const { table, keys, records = [] }: Partial<Part> = part;
+  if (table !== true && keys === undefined) {
+    return [];
+  }
+  const all = [records].flat() as { key?: Content }[];
+  return all.flatMap(({ key }) => (key === undefined ? [] : `${part.log} ${encodeKey(key)}`));
+}
+
+function encodeParts(parts: readonly (Partial<Part> & { log: string })[]): EncodedPart[] {
   const given: unknown = parts;
   if (!Array.isArray(given) || parts.length === 0) {
     throw invalid("an atomic append needs an array with at least one part, such as [{ log, records }]");
   }
   return parts.map((part) => {
     checkFields("a part", part, ["log", "records", "table", "keys", ...CONDITIONS]);
+    const { records = [] } = part;
+    const onlyChecks = part.keys !== undefined && Array.isArray(records) && records.length === 0;
     return {
       log: part.log,
-      records: toWire(part.records),
+      records: onlyChecks ? [] : toWire(records),
       expected_offset: part.expectedOffset,
       writer_epoch: part.writerEpoch,
       incarnation: part.incarnation,

@@ -1,11 +1,11 @@
 import { bookmarkAt } from "./append.js";
 import { checkFields } from "./checks.js";
 import { invalid, QuorateError } from "./errors.js";
-import { type Step, steps } from "./follow.js";
+import { type Change, type Step, steps } from "./follow.js";
 import { call, logPath, sleep, type Transport } from "./http.js";
 import { type LogState, logState } from "./read.js";
 import type { Content } from "./records.js";
-import { encodeKey, GET_OPTIONS, type GetOptions, lookUp, type Row } from "./rows.js";
+import { checkKeys, encodeKey, GET_OPTIONS, type GetOptions, lookUp, type Row } from "./rows.js";
 
 /** Settings of a cache. */
 export interface CacheOptions {
@@ -13,6 +13,8 @@ export interface CacheOptions {
   prefix?: Content;
   /** How often the cache proves its age: from 100 to 5000. Default: 1000. Use less than half of your staleness bound. */
   refreshMs?: number;
+  /** The staleness bound of reads that name none. Without it, they meet the log's read level, and ask the gateway. */
+  maxStalenessMs?: number | "any";
   /** Closes the cache, also while it loads. */
   signal?: AbortSignal;
 }
@@ -28,6 +30,23 @@ export interface Cached {
   /** The answer has everything that was acknowledged longer ago than this. Missing if unknown. */
   ageMs?: number;
 }
+
+/** The answer of a cache about several keys. */
+export interface CachedMany extends Omit<Cached, "row"> {
+  /** In the order of the request. Keys without a row are left out. */
+  rows: Readonly<Row>[];
+}
+
+/** A staleness bound in milliseconds. With 0, a read is linearizable. */
+type Bound = number | "any";
+
+function boundOf(level: string): Bound {
+  return level === "eventual" ? "any" : Number(/^bounded:(\d+)ms$/.exec(level)?.[1] ?? 0);
+}
+
+/** The limits of a get. An encoded key has three characters for each byte. */
+const MAX_KEYS = 1000;
+const MAX_ENCODED_KEY_LENGTH = 3 * 4096;
 
 /** Starts a stopwatch that runs on in a suspended machine, and when the system's clock is set back. */
 function stopwatch(): () => number {
@@ -56,7 +75,12 @@ export class Cache {
   readonly #table: string;
   readonly #prefix: string;
   readonly #rows = new Map<string, Row>();
+  readonly #defaultBound: Bound | undefined;
+  /** The cluster's operator allows no looser bound. */
+  #allowedBound: Bound = "any";
   /** Its reason is what later calls throw. */
+  readonly #closed = new AbortController();
+  /** The cache has stopped following. */
   readonly #ended = new AbortController();
   #reached = { incarnation: "", nextOffset: 0 };
   /** During a scan, the rows are a mixture of two states. */
@@ -64,7 +88,8 @@ export class Cache {
   #proof: Proof | undefined;
   #pending: Proof[] = [];
 
-  private constructor(transport: Transport, table: string, prefix: Content) {
+  private constructor(transport: Transport, table: string, prefix: Content, defaultBound: Bound | undefined) {
+    this.#defaultBound = defaultBound;
     this.#transport = transport;
     this.#table = table;
     this.#prefix = encodeKey(prefix);
@@ -72,16 +97,19 @@ export class Cache {
 
   /** Use {@link Table.cached}. */
   static async open(transport: Transport, table: string, options: CacheOptions): Promise<Cache> {
-    checkFields("the options of cached", options, ["prefix", "refreshMs", "signal"]);
+    checkFields("the options of cached", options, ["prefix", "refreshMs", "maxStalenessMs", "signal"]);
     const { prefix = "", refreshMs = 1000, signal } = options;
     signal?.throwIfAborted();
-    const cache = new Cache(transport, table, prefix);
+    const cache = new Cache(transport, table, prefix, options.maxStalenessMs);
     const ended = cache.#ended.signal;
     const end = (reason: unknown): void => { cache.#end(reason); };
-    signal?.addEventListener("abort", () => { end(signal.reason); }, { signal: ended });
+    signal?.addEventListener("abort", () => { cache.#close(signal.reason); }, { signal: cache.#closed.signal });
     await new Promise<void>((synced, failed) => {
       ended.addEventListener("abort", () => { failed(ended.reason as Error); });
       cache.#follow(steps(transport, table, { prefix, signal: ended }, refreshMs), synced).catch(end);
+    }).catch((error: unknown) => {
+      cache.#close(error);
+      throw error;
     });
     cache.#refresh(refreshMs).catch(end);
     return cache;
@@ -98,27 +126,56 @@ export class Cache {
   }
 
   /**
-   * Returns the row of a key. It answers locally if `maxStalenessMs`, `bookmark` or both are given and provably met.
-   * Otherwise it asks the gateway. Once the cache has ended, for example because the table was deleted, it throws why.
+   * Why the cache has stopped following, for example because the table was deleted. It then holds no rows, and all reads
+   * go to the gateway.
+   */
+  get failure(): Error | undefined {
+    return this.#ended.signal.reason as Error | undefined;
+  }
+
+  /**
+   * Returns the row of a key. It answers locally if `maxStalenessMs` (of the call, or else of the cache), `bookmark` or
+   * both are given and provably met. Otherwise it asks the gateway.
    */
   async get(key: Content, options: GetOptions = {}): Promise<Cached> {
-    checkFields("the options of get", options, GET_OPTIONS);
-    this.#ended.signal.throwIfAborted();
-    options.signal?.throwIfAborted();
-    const encoded = encodeKey(key);
+    const { rows, ...state } = await this.getMany([key], options);
+    return { row: rows[0], ...state };
+  }
+
+  /** Like {@link get}, for up to 1000 keys from one state. */
+  async getMany(keys: readonly Content[], given: GetOptions = {}): Promise<CachedMany> {
+    checkFields("the options of get", given, GET_OPTIONS);
+    checkKeys(keys);
+    this.#closed.signal.throwIfAborted();
+    given.signal?.throwIfAborted();
+    const maxStalenessMs = given.maxStalenessMs ?? this.#defaultBound;
+    const options = maxStalenessMs === undefined ? given : { ...given, maxStalenessMs };
+    const encoded = keys.map(encodeKey);
     const { ageMs } = this;
-    if (!this.#scanning && encoded.startsWith(this.#prefix) && this.#meets(options, ageMs)) {
+    if (this.#holds(encoded) && this.#meets(options, ageMs)) {
       const bookmark = bookmarkAt(this.#reached.incarnation, this.#reached.nextOffset);
-      return { row: this.#rows.get(encoded), local: true, bookmark, ...(ageMs === undefined ? {} : { ageMs }) };
+      const rows = encoded.flatMap((key) => this.#rows.get(key) ?? []);
+      return { rows, local: true, bookmark, ...(ageMs === undefined ? {} : { ageMs }) };
     }
-    const found = await this.#proving(() => lookUp(this.#transport, this.#table, [key], options));
+    const found = await this.#proving(() => lookUp(this.#transport, this.#table, keys, options));
     const age = found.ageMs === undefined ? {} : { ageMs: found.ageMs };
-    return { row: found.rows[0], local: false, bookmark: found.bookmark, ...age };
+    return { rows: found.rows, local: false, bookmark: found.bookmark, ...age };
   }
 
   /** Stops following the table, and frees the rows. */
   close(): void {
-    this.#end(invalid("the cache is closed"));
+    this.#close(invalid("the cache is closed"));
+  }
+
+  #close(reason: unknown): void {
+    this.#closed.abort(reason);
+    this.#end(reason);
+  }
+
+  /** Invalid requests go to the gateway too, so that they always get the same error. */
+  #holds(encodedKeys: string[]): boolean {
+    const isHeld = (key: string): boolean => key.startsWith(this.#prefix) && key.length <= MAX_ENCODED_KEY_LENGTH;
+    return !this.#scanning && !this.#ended.signal.aborted && encodedKeys.length <= MAX_KEYS && encodedKeys.every(isHeld);
   }
 
   #end(reason: unknown): void {
@@ -139,25 +196,39 @@ export class Cache {
         return false;
       }
     }
-    if (bound === undefined) {
-      return bookmark !== undefined;
-    }
-    return bound === "any" || (bound > 0 && ageMs !== undefined && ageMs <= bound);
+    const isWithin = (limit: Bound): boolean => limit === "any" || (limit > 0 && ageMs !== undefined && ageMs <= limit);
+    return isWithin(this.#allowedBound) && (bound === undefined ? bookmark !== undefined : isWithin(bound));
   }
 
   async #follow(stream: AsyncIterable<Step>, synced: () => void): Promise<void> {
-    for await (const { change, reached } of stream) {
+    // Changes wait here for the end of their write, so that no read sees a part of one.
+    const waiting: Change[] = [];
+    for await (const { change, reset = false, reached, lowestLevel } of stream) {
       this.#ended.signal.throwIfAborted();
-      if (change?.type === "put") {
-        this.#rows.set(encodeKey(change.row.key), change.row);
-      } else if (change?.type === "delete") {
-        this.#rows.delete(encodeKey(change.key));
-      } else if (change?.type === "synced") {
+      this.#scanning ||= reset;
+      if (change !== undefined) {
+        waiting.push(change);
+      }
+      if (this.#scanning || reached !== undefined) {
+        waiting.splice(0).forEach((due) => { this.#apply(due); });
+      }
+      if (change?.type === "synced") {
+        this.#scanning = false;
+        this.#allowedBound = boundOf(lowestLevel ?? "eventual");
         synced();
       }
-      this.#scanning = reached === undefined;
-      this.#reached = reached ?? this.#reached;
-      this.#settle();
+      if (reached !== undefined) {
+        this.#reached = reached;
+        this.#settle();
+      }
+    }
+  }
+
+  #apply(change: Change): void {
+    if (change.type === "put") {
+      this.#rows.set(encodeKey(change.row.key), change.row);
+    } else if (change.type === "delete") {
+      this.#rows.delete(encodeKey(change.key));
     }
   }
 

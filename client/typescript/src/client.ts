@@ -10,7 +10,7 @@ import {
   randomId,
   sendRecords,
 } from "./append.js";
-import { type AppendMultiOptions, AtomicAppends, type Part } from "./atomic.js";
+import { type AppendMultiOptions, AtomicAppends, type Check, type Part } from "./atomic.js";
 import { checkFields } from "./checks.js";
 import { acknowledge, type Acknowledgement, claim, type Claimed, type ClaimOptions } from "./claims.js";
 import * as cursors from "./cursors.js";
@@ -106,7 +106,7 @@ export class Quorate {
    * Appends to several logs exactly once: to all of them, or to none. Returns a result for each part. The logs must be
    * in one group: put the same `{tag}` into their names.
    */
-  appendMulti(parts: readonly Part[], options: AppendMultiOptions = {}): Promise<Appended[]> {
+  appendMulti(parts: readonly (Part | Check)[], options: AppendMultiOptions = {}): Promise<Appended[]> {
     return this.#atomic.append(this.#transport, parts, options);
   }
 

@@ -18,6 +18,8 @@ export interface ServerEvent {
   name: string;
   id: string | undefined;
   data: string;
+  /** The id after which its connection has continued, unless that is the first one. */
+  resumedAfter?: string | undefined;
 }
 
 /** Yields the events of a stream. Once the first connection has worked, it reconnects without a time limit. */
@@ -26,6 +28,7 @@ export async function* serverEvents(transport: Transport, options: Stream): Asyn
   let id = options.after;
   let deadline = Date.now() + transport.timeoutMs;
   for (let attempt = 0; ; attempt++) {
+    const resumedAfter = id;
     const connection = new Connection(options.signal);
     const watch = <T>(wait: () => Promise<T>): Promise<T> =>
       connection.within(Math.min(SILENCE_MS, deadline - Date.now()), wait).catch((thrown: unknown) => {
@@ -42,6 +45,7 @@ export async function* serverEvents(transport: Transport, options: Stream): Asyn
         [attempt, deadline] = [0, Infinity];
         // States and gaps have ids too, so that a reconnection before the next record starts in the right place.
         id = event.id ?? id;
+        event.resumedAfter = resumedAfter;
         yield event;
       }
     } catch (thrown) {
@@ -62,7 +66,7 @@ export async function* serverEvents(transport: Transport, options: Stream): Asyn
 }
 
 /** The events of a response. `watch` limits each wait for the gateway. */
-async function* events(
+export async function* events(
   response: Response,
   watch: <T>(wait: () => Promise<T>) => Promise<T>,
 ): AsyncGenerator<ServerEvent, void, void> {

@@ -18,10 +18,15 @@ export interface FollowOptions extends GetOptions {
   prefix?: Content;
 }
 
-/** A change, and the offset below which all changes are known after it. During a scan, there is none. */
+/** What an event of the stream means. */
 export interface Step {
   change?: Change;
+  /** A scan begins. */
+  reset?: boolean;
+  /** The changes so far result in the table as of this offset, which is not within a write. */
   reached?: { incarnation: string; nextOffset: number };
+  /** At the end of a scan: the lowest read level that the cluster's operator allows, such as `bounded:500ms`. */
+  lowestLevel?: string | undefined;
 }
 
 /** Follows a table. It remembers the offset of each key, so that a later scan yields only the differences. */
@@ -37,19 +42,24 @@ export async function* steps(
   const known = new Map<string, { key: Content; offset: number }>();
   /** During a scan: the keys that it has not sent yet. */
   let unseen: typeof known | undefined;
-  for await (const { name, id, data } of serverEvents(transport, stream)) {
+  for await (const { name, id, data, resumedAfter } of serverEvents(transport, stream)) {
     if (name === "reset") {
       unseen = new Map(known);
-      yield {};
+      yield { reset: true };
     } else if (name === "synced") {
       for (const [encoded, { key }] of unseen ?? []) {
         known.delete(encoded);
         yield { change: { type: "delete", key } };
       }
       unseen = undefined;
-      yield { change: { type: "synced", bookmark: (JSON.parse(data) as { bookmark: string }).bookmark }, ...place(id) };
+      const synced = JSON.parse(data) as { bookmark: string; lowest_level?: string };
+      yield { change: { type: "synced", bookmark: synced.bookmark }, lowestLevel: synced.lowest_level, ...place(id) };
     } else if (name === "state") {
-      yield place(id);
+      const state = JSON.parse(data) as { next_offset: number; end_offset: number };
+      // A gateway before 0.9.0 begins with a state even if the last connection broke within a write.
+      if (id !== resumedAfter || state.next_offset >= state.end_offset) {
+        yield place(id);
+      }
     } else if (name === "message") {
       const row = decodeRow(JSON.parse(data) as WireRecord);
       const { key, offset } = row;
@@ -57,10 +67,10 @@ export async function* steps(
       unseen?.delete(encoded);
       if (row.deleted) {
         known.delete(encoded);
-        yield { change: { type: "delete", key, offset }, ...place(id) };
+        yield { change: { type: "delete", key, offset } };
       } else if (known.get(encoded)?.offset !== offset) {
         known.set(encoded, { key, offset });
-        yield { change: { type: "put", row }, ...place(id) };
+        yield { change: { type: "put", row } };
       }
     }
   }

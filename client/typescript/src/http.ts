@@ -43,7 +43,7 @@ export interface Transport {
 export async function call<T>(
   transport: Transport,
   request: Request,
-  read: (response: Response) => Promise<T>,
+  read: (response: Response, connection: Connection) => Promise<T>,
 ): Promise<T> {
   const { outages } = transport;
   const waitMs = request.waitMs ?? 0;
@@ -57,7 +57,7 @@ export async function call<T>(
       const connection = new Connection(request.signal);
       try {
         return await connection.within(Math.min(deadline - Date.now(), ATTEMPT_MS + waitMs), async () =>
-          read(await connection.send(transport, request)),
+          read(await connection.send(transport, request), connection),
         );
       } catch (thrown) {
         request.signal?.throwIfAborted();

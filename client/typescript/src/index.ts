@@ -4,7 +4,8 @@
  * - `client.ts`: {@link Quorate}, with everything that can be called
  * - `append.ts`, `writer.ts`, `atomic.ts`: appends, exactly once: alone, batched in order, or to several logs
  * - `read.ts`, `tail.ts`, `events.ts`: reading a page, and following a log across lost connections
- * - `table.ts`, `rows.ts`, `follow.ts`, `cache.ts`: a table: reading its rows, following them, keeping them in memory
+ * - `table.ts`, `rows.ts`, `scan.ts`, `follow.ts`, `cache.ts`: a table: reading its rows, following them, keeping them in memory
+ * - `key-order.ts`: writes of one key keep their order
  * - `logs.ts`, `cursors.ts`, `claims.ts`: the single calls for logs, cursors and claims
  * - `worker.ts`, `worker-options.ts`, `delivery.ts`: a worker, and the records that it hands to the program
  * - `lease.ts`, `claim-size.ts`, `missed.ts`, `outages.ts`: a worker's bookkeeping
@@ -12,8 +13,8 @@
  * - `records.ts`, `errors.ts`, `checks.ts`, `spelling.ts`: data as programs see it and on the wire
  */
 export type { AckLevel, Appended, AppendOptions, Conditions, Durability } from "./append.js";
-export type { AppendMultiOptions, KeyCondition, Part } from "./atomic.js";
-export type { Cache, Cached, CacheOptions } from "./cache.js";
+export type { AppendMultiOptions, Check, KeyCondition, Part } from "./atomic.js";
+export type { Cache, Cached, CachedMany, CacheOptions } from "./cache.js";
 export type {
   Acknowledgement,
   Claimed,
@@ -33,8 +34,9 @@ export type { Change, FollowOptions } from "./follow.js";
 export type { AvailableLogs, Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits } from "./logs.js";
 export type { Freshness, LogState, Page, ReadOptions, Start } from "./read.js";
 export { withKey } from "./records.js";
-export type { Content, Header, LogRecord, NewHeaders, NewRecord, Value } from "./records.js";
-export type { Found, FoundMany, GetOptions, Row, ScanOptions } from "./rows.js";
+export type { Content, Header, LogRecord, NewHeaders, NewRecord, RecordDetails, Ttl, Value } from "./records.js";
+export type { DeletedRows, DeletePrefixOptions, Found, FoundMany, GetOptions, Row } from "./rows.js";
+export type { ScanOptions } from "./scan.js";
 export type { Table, WriteOptions } from "./table.js";
 export type { Span, State, TailedRecord, TailOptions } from "./tail.js";
 export type { Worker } from "./worker.js";

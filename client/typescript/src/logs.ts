@@ -24,6 +24,8 @@ export type TableLimits = BothSpellings<{
   max_bytes?: number | null;
   /** How long deletions are remembered. Default: one day. */
   keep_deletions_ms?: number | null;
+  /** Rows without a `ttlMs` of their own expire this long after they were written. */
+  default_ttl_ms?: number | null;
 }>;
 
 /** The size and the limits of a table. */
@@ -32,6 +34,8 @@ export type TableInfo = BothSpellings<{
   bytes: number;
   max_bytes: number | null;
   keep_deletions_ms: number;
+  /** Gateways before 0.9.0 omit it. */
+  default_ttl_ms?: number | null;
   /** The table is a copy that still lacks rows. Reads by key fail with `UNAVAILABLE`. */
   incomplete: boolean;
 }>;
@@ -142,7 +146,7 @@ export async function listAvailableLogs(transport: Transport, prefix: string): P
 export async function putLog(transport: Transport, log: string, settings: LogSettings): Promise<Log> {
   const body = toSnake("the settings of a log", settings, ["readLevel", "retention", "table"]);
   if (settings.table !== undefined) {
-    body["table"] = toSnake("the limits of a table", settings.table, ["maxBytes", "keepDeletionsMs"]);
+    body["table"] = toSnake("the limits of a table", settings.table, ["maxBytes", "keepDeletionsMs", "defaultTtlMs"]);
   }
   if (settings.retention !== undefined && settings.retention !== null) {
     body["retention"] = toSnake("the retention", settings.retention, LIMITS);

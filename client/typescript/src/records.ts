@@ -8,6 +8,8 @@ export type Content = string | Uint8Array;
 export interface Header {
   name: string;
   value: Content;
+  /** The value is null rather than empty, as Kafka's clients see it. */
+  nullValue?: boolean;
 }
 
 /** Headers to append: a list, which may repeat a name, or a map from names to values. */
@@ -16,15 +18,26 @@ export type NewHeaders = readonly Header[] | Readonly<Record<string, Content>> |
 /** A value to append. Anything but text and bytes is stored as compact JSON. */
 export type Value = Content | object | number | boolean;
 
+/** After how many milliseconds a row expires. `"never"` overrides the table's default. */
+export type Ttl = number | "never";
+
+/** What a record can have in addition to its key, value and headers. */
+export interface RecordDetails {
+  /** The writer's time for the record, as Kafka's clients set it, in milliseconds since 1970. */
+  recordTimestampMs?: number;
+  /** The record has no key, and its value is null rather than empty. A key with a null value is `deleted`. */
+  nullValue?: boolean;
+}
+
 /** A record to append: only a value, a value with more, the deletion of a key, or a record that was read. */
 export type NewRecord =
   | Content
-  | { value: Value; key?: Content; headers?: NewHeaders; deleted?: false }
-  | { key: Content; deleted: true; value?: ""; headers?: NewHeaders }
+  | ({ value: Value; key?: Content; headers?: NewHeaders; deleted?: false; ttlMs?: Ttl } & RecordDetails)
+  | { key: Content; deleted: true; value?: ""; headers?: NewHeaders; recordTimestampMs?: number }
   | LogRecord;
 
 /** A record that was read. Values and keys that are UTF-8 are strings, others are bytes. */
-export interface LogRecord {
+export interface LogRecord extends RecordDetails {
   offset: number;
   /** The time of the append, in milliseconds since 1970. */
   timestampMs: number;
@@ -39,6 +52,7 @@ interface WireHeader {
   name: string;
   value?: string;
   value_base64?: string;
+  null_value?: boolean;
 }
 
 /** A record as the gateway sends it. */
@@ -51,6 +65,9 @@ export interface WireRecord {
   value_base64?: string;
   headers?: WireHeader[];
   deleted?: boolean;
+  null_value?: boolean;
+  record_timestamp_ms?: number;
+  ttl_ms?: number;
 }
 
 /**
@@ -104,19 +121,42 @@ function encode(record: unknown): string | object {
   // A record that was read can be appended as it is, and gets a new offset and time.
   const wasRead = typeof record["offset"] === "number" && typeof record["timestampMs"] === "number";
   const ignored = wasRead ? ["offset", "timestampMs", "id", "deliveries"] : [];
-  checkFields("a record", record, ["value", "key", "headers", "deleted", ...ignored], advice);
-  const { value, key, headers, deleted = false } = record;
+  checkFields("a record", record, ["value", "key", "headers", "deleted", "nullValue", "recordTimestampMs", "ttlMs", ...ignored], advice);
+  const { value, key, headers, deleted = false, recordTimestampMs, ttlMs } = record;
   if (typeof deleted !== "boolean") {
     throw invalid(`"deleted" of a record must be a boolean, not ${typeName(deleted)}`);
   }
   if (deleted && value !== undefined && value !== "") {
     throw invalid("a record that deletes its key can't have a value");
   }
+  if (recordTimestampMs !== undefined && !Number.isSafeInteger(recordTimestampMs)) {
+    throw invalid("recordTimestampMs must be a whole number of milliseconds since 1970");
+  }
   return {
     ...(deleted ? { deleted } : encodeValue(value)),
     ...(key === undefined ? {} : field("key", key)),
     ...(headers === undefined ? {} : { headers: headerList(headers).map(encodeHeader) }),
+    ...(wasRead && key !== undefined ? {} : encodeNull(value, record["nullValue"])),
+    ...(recordTimestampMs === undefined ? {} : { record_timestamp_ms: recordTimestampMs }),
+    ...(ttlMs === undefined ? {} : { ttl_ms: encodeTtl(ttlMs) }),
   };
+}
+
+/** A program may have given a value to a record that it has read. Then that value counts. */
+function encodeNull(value: unknown, nullValue: unknown): object {
+  const isEmpty = value === "" || (isBytes(value) && value.length === 0);
+  return isEmpty && nullValue !== undefined ? { null_value: nullValue } : {};
+}
+
+/** The gateway takes 0 for "never", which a program that computes the remaining time does not mean. */
+function encodeTtl(ttlMs: unknown): number {
+  if (ttlMs === "never") {
+    return 0;
+  }
+  if (typeof ttlMs !== "number" || !(ttlMs > 0 && ttlMs <= Number.MAX_SAFE_INTEGER)) {
+    throw invalid('ttlMs must be a positive number of milliseconds, or "never"');
+  }
+  return Math.ceil(ttlMs);
 }
 
 function encodeValue(value: unknown): Record<string, string> {
@@ -144,8 +184,9 @@ function headerList(headers: unknown): readonly Header[] {
 }
 
 function encodeHeader(header: Header): object {
-  checkFields("a header", header, ["name", "value"]);
-  return { name: header.name, ...field("value", header.value, `the header ${JSON.stringify(header.name)}`) };
+  checkFields("a header", header, ["name", "value", "nullValue"]);
+  const value = field("value", header.value, `the header ${JSON.stringify(header.name)}`);
+  return { name: header.name, ...value, ...encodeNull(header.value, header.nullValue) };
 }
 
 /** Text as the field `name`, or bytes as `name_base64`. */
@@ -175,8 +216,11 @@ export function decode(record: WireRecord): LogRecord {
     headers: (record.headers ?? []).map((header) => ({
       name: header.name,
       value: content(header.value, header.value_base64) ?? "",
+      ...(header.null_value === true ? { nullValue: true } : {}),
     })),
     deleted: record.deleted ?? false,
+    ...(record.null_value === true ? { nullValue: true } : {}),
+    ...(record.record_timestamp_ms === undefined ? {} : { recordTimestampMs: record.record_timestamp_ms }),
   };
 }
 

@@ -1,11 +1,14 @@
+import { type AppendOptions, conditionHeaders } from "./append.js";
 import { invalid } from "./errors.js";
 import { call, defined, logPath, query, type Request, type Transport, withJson } from "./http.js";
 import { type LogState, logState, readParameters, type ReadOptions } from "./read.js";
-import { type Content, decode, field, type LogRecord, type WireRecord } from "./records.js";
+import { type Content, decode, field, type LogRecord, type Ttl, type WireRecord } from "./records.js";
 
 /** The latest record of a key. Its offset is its version: see {@link WriteOptions.ifOffset}. */
 export interface Row extends LogRecord {
   key: Content;
+  /** The row expires this long after `timestampMs`. Missing if the table's default applies. */
+  ttlMs?: Ttl;
 }
 
 /** What the answer to a read of a table has to include. By default, it meets the log's read level. */
@@ -24,23 +27,18 @@ export interface Found extends LogState {
   row: Row | undefined;
 }
 
-/** Which rows to list. All conditions apply. */
-export interface ScanOptions extends GetOptions {
-  prefix?: Content;
-  /** The first key. */
-  fromKey?: Content;
-  /** Stop before this key. */
-  toKey?: Content;
-  /** Stop after this many rows. */
-  limit?: number;
-}
+/** Settings of a deletion by prefix. */
+export type DeletePrefixOptions = Pick<AppendOptions, "writerEpoch" | "incarnation" | "ack" | "signal">;
 
-interface WirePage {
-  rows: WireRecord[];
-  next_page: string | null;
+/** The result of a deletion by prefix. */
+export interface DeletedRows {
+  /** How many rows were deleted. It lacks those of an attempt whose answer was lost. */
+  rows: number;
+  /** Give it to a read that has to reflect the deletions. */
+  position: string;
+  /** The same, for any site. */
+  bookmark: string;
 }
-
-const PAGE_ROWS = 1000;
 
 /** A key as a query has it. Text and its UTF-8 bytes give the same result, and a prefix gives a prefix. */
 export function encodeKey(key: Content): string {
@@ -58,6 +56,14 @@ export function checkKey(key: Content): void {
   }
 }
 
+export function checkKeys(keys: readonly Content[]): void {
+  const given: unknown = keys;
+  if (!Array.isArray(given)) {
+    throw invalid("getMany needs an array of keys");
+  }
+  keys.forEach(checkKey);
+}
+
 /** A query with `keys`, which need not be UTF-8, after the other parameters. */
 export function keyQuery(keys: Record<string, Content | undefined>, others: Parameters<typeof query>[0]): string {
   const encoded = Object.entries(keys).flatMap(([name, key]) => (key === undefined ? [] : `${name}=${encodeKey(key)}`));
@@ -66,36 +72,34 @@ export function keyQuery(keys: Record<string, Content | undefined>, others: Para
 }
 
 export function decodeRow(row: WireRecord): Row {
-  return decode(row) as Row;
+  const ttlMs = row.ttl_ms === 0 ? "never" : row.ttl_ms;
+  return { ...(decode(row) as Row), ...(ttlMs === undefined ? {} : { ttlMs }) };
 }
 
 export function readHeaders({ position, incarnation }: GetOptions): Record<string, string> {
   return defined({ "Quorate-Position": position, "Quorate-Incarnation": incarnation });
 }
 
-function read(method: "GET" | "POST", path: string, options: GetOptions): Request {
+export function readRequest(method: "GET" | "POST", path: string, options: GetOptions): Request {
   return { method, path, headers: readHeaders(options), repeatable: true, readOnly: true, signal: options.signal };
 }
 
 export function lookUp(transport: Transport, table: string, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
-  const request = read("POST", `${logPath(table)}/lookups${query(readParameters(options))}`, options);
-  keys.forEach(checkKey);
+  const request = readRequest("POST", `${logPath(table)}/lookups${query(readParameters(options))}`, options);
+  checkKeys(keys);
   return call(transport, withJson(request, { keys: keys.map((key) => field("key", key)) }), async (response) => {
     const { rows } = (await response.json()) as { rows: WireRecord[] };
     return { rows: rows.map(decodeRow), ...logState(response.headers) };
   });
 }
 
-export async function* scan(transport: Transport, table: string, options: ScanOptions): AsyncGenerator<Row, void, void> {
-  const keys = { prefix: options.prefix, from_key: options.fromKey, to_key: options.toKey };
-  let left = options.limit ?? Infinity;
-  let page: string | null | undefined;
-  do {
-    const parameters = { ...readParameters(options), limit: Math.min(left, PAGE_ROWS), page };
-    const request = read("GET", `${logPath(table)}/rows${keyQuery(keys, parameters)}`, options);
-    const answer = await call(transport, request, (response) => response.json() as Promise<WirePage>);
-    yield* answer.rows.map(decodeRow);
-    left -= answer.rows.length;
-    page = answer.next_page;
-  } while (page !== null && left > 0);
+export function deletePrefix(transport: Transport, table: string, prefix: Content, options: DeletePrefixOptions): Promise<DeletedRows> {
+  const { ack, signal } = options;
+  const parameters = prefix.length === 0 ? query({ ack, all: "true" }) : keyQuery({ prefix }, { ack });
+  const path = `${logPath(table)}/rows${parameters}`;
+  const request: Request = { method: "DELETE", path, headers: conditionHeaders(options), repeatable: true, signal };
+  return call(transport, request, async (response) => {
+    const { deleted, bookmark } = (await response.json()) as { deleted: number; bookmark: string };
+    return { rows: deleted, bookmark, position: response.headers.get("Quorate-Position") ?? "" };
+  });
 }

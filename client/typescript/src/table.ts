@@ -5,18 +5,20 @@ import { checkFields } from "./checks.js";
 import { invalid } from "./errors.js";
 import { type Change, follow, type FollowOptions } from "./follow.js";
 import type { Transport } from "./http.js";
-import type { Content, NewHeaders, Value } from "./records.js";
+import type { Content, NewHeaders, Ttl, Value } from "./records.js";
 import {
   checkKey,
+  type DeletedRows,
+  deletePrefix,
+  type DeletePrefixOptions,
   type Found,
   type FoundMany,
   GET_OPTIONS,
   type GetOptions,
   lookUp,
   type Row,
-  scan,
-  type ScanOptions,
 } from "./rows.js";
+import { scan, type ScanOptions } from "./scan.js";
 
 /** Settings of a put or a delete. If a condition on the key does not hold, it fails with `KEY_MISMATCH`. */
 export interface WriteOptions extends AppendOptions {
@@ -27,6 +29,10 @@ export interface WriteOptions extends AppendOptions {
   ifOffset?: number | null;
   /** The key has no row. */
   ifAbsent?: boolean;
+  /** The key has a row, whichever it is. */
+  ifPresent?: boolean;
+  /** Only for a put: the row expires after this time. Default: the table's `defaultTtlMs`. */
+  ttlMs?: Ttl;
   headers?: NewHeaders;
 }
 
@@ -57,17 +63,16 @@ export class Table {
     return { row: rows[0], ...state };
   }
 
-  /** Returns the rows of 1 to 1000 keys, all from one state. */
+  /** Returns the rows of up to 1000 keys, all from one state. */
   async getMany(keys: readonly Content[], options: GetOptions = {}): Promise<FoundMany> {
     checkFields("the options of getMany", options, GET_OPTIONS);
-    const given: unknown = keys;
-    if (!Array.isArray(given)) {
-      throw invalid("getMany needs an array of keys");
-    }
     return lookUp(this.#transport, this.name, keys, options);
   }
 
-  /** Sets the value of a key, exactly once. The row's offset is `firstOffset`. Calls that overlap have no order. */
+  /**
+   * Sets the value of a key, exactly once. The row's offset is `firstOffset`. A client's puts and deletes of one key take
+   * effect in the order of the calls, except for one that fails with an unknown effect or is aborted.
+   */
   put(key: Content, value: Value, options: WriteOptions = {}): Promise<Appended> {
     return this.#write("put", { key, value }, options);
   }
@@ -78,11 +83,21 @@ export class Table {
   }
 
   /**
-   * Yields rows, sorted by the bytes of their keys. They are fetched in pages of up to 1000 rows or 4 MiB, and a page may
-   * show a later state than the one before. For all rows of one state, use {@link follow} up to its first `synced`.
+   * Deletes the rows whose keys begin with `prefix`; the empty one deletes all. It takes atomic steps of up to 1000 keys.
+   * Rows that are written during the call may stay.
+   */
+  async deletePrefix(prefix: Content, options: DeletePrefixOptions = {}): Promise<DeletedRows> {
+    checkFields("the options of deletePrefix", options, ["writerEpoch", "incarnation", "ack", "signal"]);
+    checkKey(prefix);
+    return deletePrefix(this.#transport, this.name, prefix, { ...options, ack: options.ack ?? this.#atomic.defaults.ack ?? "quorum" });
+  }
+
+  /**
+   * Yields rows of one state, sorted by the bytes of their keys. Only one node holds that state, for at most five minutes.
+   * So a scan that breaks is not resumed: it throws a retryable error.
    */
   scan(options: ScanOptions = {}): AsyncGenerator<Row, void, void> {
-    checkFields("the options of scan", options, [...GET_OPTIONS, "prefix", "fromKey", "toKey", "limit"]);
+    checkFields("the options of scan", options, [...GET_OPTIONS, "prefix", "fromKey", "toKey", "limit", "reverse", "keysOnly"]);
     return scan(this.#transport, this.name, options);
   }
 
@@ -106,9 +121,9 @@ export class Table {
     options: WriteOptions,
   ): Promise<Appended> {
     const step = [...DURABILITY, "idempotencyKey", "signal"] as const;
-    checkFields(`the options of ${what}`, options, ["ifOffset", "ifAbsent", "headers", ...CONDITIONS, ...step]);
+    checkFields(`the options of ${what}`, options, ["ifOffset", "ifAbsent", "ifPresent", "ttlMs", "headers", ...CONDITIONS, ...step]);
     checkKey(record.key);
-    const records = { ...record, ...pick(options, ["headers"]) };
+    const records = { ...record, ...pick(options, ["headers", "ttlMs"]) };
     const part = { log: this.name, records, table: true, keys: conditions(record.key, options), ...pick(options, CONDITIONS) };
     const [appended] = await this.#atomic.append(this.#transport, [part], pick(options, step));
     return appended as Appended;
@@ -116,9 +131,18 @@ export class Table {
 }
 
 function conditions(key: Content, options: WriteOptions): KeyCondition[] {
-  const { ifOffset, ifAbsent = false } = options;
+  const { ifOffset, ifAbsent = false, ifPresent = false } = options;
   if (typeof ifAbsent !== "boolean") {
     throw invalid(`ifAbsent must be a boolean, not ${typeof ifAbsent}`);
+  }
+  if (typeof ifPresent !== "boolean") {
+    throw invalid(`ifPresent must be a boolean, not ${typeof ifPresent}`);
+  }
+  if (ifPresent) {
+    if (ifAbsent || ifOffset !== undefined) {
+      throw invalid("ifPresent can't be combined with ifOffset or ifAbsent");
+    }
+    return [{ key, offset: "any" }];
   }
   if (ifOffset === undefined) {
     // `ifOffset: row?.offset` must not become a write without a condition.

@@ -8,7 +8,9 @@ import { next } from "./tables.js";
 
 const put = (key: string, offset: number): string =>
   `data: ${JSON.stringify({ key, offset, timestamp_ms: 1, value: `v${offset}` })}\n\n`;
-const changed = (key: string, offset: number): string => `id: ${offset + 1}@7\n${put(key, offset)}`;
+const tailed = (key: string, offset: number): string => `id: ${offset + 1}@7\n${put(key, offset)}`;
+const state = (at: number, end = at): string => `event: state\nid: ${at}@7\ndata: {"next_offset":${at},"end_offset":${end}}\n\n`;
+const changed = (key: string, offset: number): string => tailed(key, offset) + state(offset + 1);
 const reset = (end: number): string => `event: reset\nid: scan:${end}@7\ndata: {}\n\n`;
 const synced = (end: number): string => `event: synced\nid: ${end}@7\ndata: {"next_offset":${end},"bookmark":"7:${end}"}\n\n`;
 
@@ -145,7 +147,7 @@ it("asks the gateway while a cache scans again", async (t) => {
 it("refuses keys and conditions that would silently mean something else", async () => {
   const table = new Quorate("http://unused", { fetch: () => assert.fail("nothing is sent") }).table("t");
   const wrong = [{ ifOffset: undefined }, { ifOffset: NaN }, { ifOffset: 1, ifAbsent: true }, { ifAbsent: "yes" }];
-  for (const options of [...wrong, { if_offset: 1 }]) {
+  for (const options of [...wrong, { if_offset: 1 }, { ttlMs: 0 }, { ttlMs: "5s" }, { ifPresent: true, ifAbsent: true }]) {
     await rejects(table.put("k", "v", options as unknown as WriteOptions), "INVALID");
   }
   for (const key of [undefined, 7, "\ud800"] as string[]) {
@@ -153,4 +155,66 @@ it("refuses keys and conditions that would silently mean something else", async 
     await rejects(table.put(key, "v"), "INVALID");
   }
   await rejects(table.getMany("ab" as unknown as string[]), "INVALID");
+});
+
+it("shows no part of a write in a cache, even if connections break within it", async (t) => {
+  const { gateway, cache } = await cached(t);
+  const values = async (): Promise<unknown[]> => (await cache.getMany(["a", "ab"], { maxStalenessMs: "any" })).rows.map((row) => row.value);
+  for (const [at, events] of [tailed("a", 1), state(2, 3)].entries()) {
+    gateway.send(events);
+    gateway.disconnect();
+    await until("the cache has read all events", () => gateway.resumed.length === at + 2);
+    assert.deepEqual(await values(), ["v0"]);
+  }
+  gateway.send(changed("ab", 2));
+  await until("the write is complete", () => cache.size === 2);
+  assert.deepEqual(await values(), ["v1", "v2"]);
+});
+
+it("applies the cache's own bound, and the lowest level that the operator allows", async () => {
+  for (const [level, local] of [["eventual", true], ["bounded:500ms", false], ["linearizable", false]] as const) {
+    const gateway = new Scripted([reset(1) + synced(1).replace("}", `,"lowest_level":"${level}"}`)]);
+    const cache = await gateway.table.cached({ maxStalenessMs: "any" });
+    const found = [await isLocal(cache, {}), await isLocal(cache, { maxStalenessMs: 0 })];
+    cache.close();
+    assert.deepEqual(found, [local, false], level);
+  }
+});
+
+it("fails a scan that is cut short, or whose pages show different states", async () => {
+  const page = (end: number): Response => Response.json(
+    { rows: [{ key: "a", offset: 0, timestamp_ms: 1 }], next_page: "more" },
+    { headers: { "Quorate-Incarnation": "7", "Quorate-End-Offset": String(end) } },
+  );
+  const cut = new Response(put("a", 0), { headers: { "Content-Type": "text/event-stream" } });
+  for (const answers of [[cut], [page(1), page(2)]]) {
+    const fetch = (): Promise<Response> => Promise.resolve(answers.shift() ?? assert.fail("one request too many"));
+    const rows = new Quorate("http://scripted", { fetch }).table("t").scan();
+    assert.equal((await rows.next()).value?.key, "a");
+    await rejects(rows.next(), "UNAVAILABLE");
+  }
+});
+
+it("sends the writes of one key in turn, and those of others at once", async () => {
+  const sent: (string | undefined)[] = [];
+  const answer: (() => void)[] = [];
+  const quorate = new Quorate("http://scripted", {
+    fetch: (_, init) => new Promise((resolve) => {
+      sent.push(/"value":"(\w+)"/.exec(init?.body as string)?.[1]);
+      answer.push(() => { resolve(Response.json({ parts: [{}] })); });
+    }),
+  });
+  const stop = new AbortController();
+  const first = quorate.table("t").put("a", "first");
+  const aborted = quorate.table("t").put("a", "aborted", { signal: stop.signal });
+  const second = quorate.table("t").put(Uint8Array.of(0x61), "second");
+  stop.abort();
+  await assert.rejects(aborted, { name: "AbortError" });
+  const other = quorate.table("t").put("b", "other");
+  await until("two are sent", () => sent.length >= 2);
+  assert.deepEqual(sent, ["first", "other"]);
+  answer.splice(0).forEach((send) => { send(); });
+  await until("the last is sent", () => sent.includes("second"));
+  answer[0]?.();
+  await Promise.all([first, second, other]);
 });

@@ -72,7 +72,7 @@ from .results import (
     TableLimits,
     Trim,
 )
-from .tables import Deleted, Found, FoundMany, Rescan, Row, Synced, Write
+from .tables import Deleted, DeletedRows, Found, FoundMany, Rescan, Row, Synced, Write
 
 __all__ = [
     "Acknowledgement",
@@ -94,6 +94,7 @@ __all__ = [
     "DeadLetter",
     "DeadlineExceeded",
     "Deleted",
+    "DeletedRows",
     "Delivery",
     "Description",
     "Error",

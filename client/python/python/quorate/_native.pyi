@@ -29,7 +29,7 @@ from .results import (
     TableLimits,
     Trim,
 )
-from .tables import FoundMany, Key, Write
+from .tables import DeletedRows, FoundMany, Key, Write
 
 __all__ = [
     "Appended",
@@ -75,6 +75,9 @@ class Record:
 
     `deleted=True`, with a key and without a value, marks the key as deleted, for readers that keep only the newest
     record of each key.
+
+    In a table, the record's row expires after `ttl` seconds; `math.inf` overrides the table's default.
+    `record_timestamp_ms` is the time that Kafka's clients see for the record.
     """
 
     def __new__(
@@ -84,6 +87,8 @@ class Record:
         key: _Bytes | None = None,
         headers: Mapping[str, _Bytes] | Iterable[tuple[str, _Bytes]] | None = None,
         deleted: bool = False,
+        ttl: float | None = None,
+        record_timestamp_ms: int | None = None,
     ) -> Self: ...
     @property
     def value(self) -> bytes: ...
@@ -93,6 +98,10 @@ class Record:
     def headers(self) -> list[tuple[str, bytes]]: ...
     @property
     def deleted(self) -> bool: ...
+    @property
+    def ttl(self) -> float | None: ...
+    @property
+    def record_timestamp_ms(self) -> int | None: ...
 
 @final
 class ReadRecord:
@@ -113,6 +122,15 @@ class ReadRecord:
     @property
     def deleted(self) -> bool:
         """Whether it marks its key as deleted."""
+    @property
+    def record_timestamp_ms(self) -> int | None:
+        """The writer's time for it, as Kafka's clients set it."""
+    @property
+    def null_value(self) -> bool:
+        """Whether it has no key, and a value that is null rather than empty. A key with a null value is `deleted`."""
+    @property
+    def null_headers(self) -> list[int]:
+        """The indexes of the headers whose value is null rather than empty."""
 
 @final
 class Batch:
@@ -315,10 +333,13 @@ class Table:
         to_key: Key | None,
         from_offset: int | None,
         max_rows: int | None,
+        reverse: bool,
+        keys_only: bool,
         freshness: _Freshness,
     ) -> Stream: ...
     def follow(self, prefix: Key, resume_timeout: float | None, freshness: _Freshness) -> Stream: ...
-    def cached(self, prefix: Key) -> Pending[Cache]: ...
+    def delete_prefix(self, prefix: Key, writer_epoch: int | None) -> Pending[DeletedRows]: ...
+    def cached(self, prefix: Key, level: Level | None) -> Pending[Cache]: ...
 
 @final
 class Staged:
@@ -454,8 +475,9 @@ class Client:
         self, name: str, if_absent: bool, level: Level | None, retention: Retention | None
     ) -> Pending[CreatedLog]: ...
     def create_table(
-        self, name: str, if_absent: bool, level: Level | None, retention: Retention | None, limits: TableLimits | None
+        self, name: str, if_absent: bool, level: Level | None, retention: Retention | None, limits: TableLimits | None, default_ttl: float | None
     ) -> Pending[CreatedLog]: ...
+    def set_default_ttl(self, name: str, ttl: float | None, incarnation: int | None) -> Pending[LogInfo]: ...
     def set_table_limits(self, name: str, limits: TableLimits, incarnation: int | None) -> Pending[LogInfo]: ...
     def table(self, name: str, session: Session | None, incarnation: int | None) -> Table: ...
     def write_tables(self, writes: list[Write], session: Session | None) -> Pending[list[Appended]]: ...

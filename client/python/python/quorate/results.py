@@ -95,6 +95,8 @@ class TableInfo:
     limits: TableLimits
     incomplete: bool
     """The table is a copy that still lacks rows. Gets and scans raise `Unavailable`."""
+    default_ttl: float | None = None
+    """After how many seconds rows without a `ttl` of their own expire."""
 
 
 @dataclass(frozen=True)

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Literal
 
+from ._native import Position
 from .results import ReadHeader, Records
 
 Key = str | bytes
 """At most 4 KiB. Text is encoded as UTF-8."""
 
-Expect = Mapping[str, int | None] | Mapping[bytes, int | None] | Mapping[Key, int | None]
-"""Conditions of a write, at most 64: the offset that the row of each key must have. `None`: it must have no row."""
+Expected = int | Literal["any"] | None
+"""The offset that the row of a key must have. `None`: the key must have no row. `"any"`: it must have one."""
+
+Expect = Mapping[str, Expected] | Mapping[bytes, Expected] | Mapping[Key, Expected]
+"""Conditions of a write, at most 64."""
 
 
 @dataclass(frozen=True)
@@ -19,7 +24,8 @@ class Write:
     """What an atomic write changes in one of its tables, and the conditions for that table."""
 
     log: str
-    records: Records
+    records: Records = ()
+    """Without any, the table is only checked. Another write of the same call must then have records."""
     expect: Expect = field(default_factory=dict[Key, int | None])
     expected_offset: int | None = None
     writer_epoch: int | None = None
@@ -39,6 +45,22 @@ class Row:
     headers: list[tuple[str, bytes]] = field(repr=False)
     deleted: bool = field(repr=False)
     """Only a scan by offset returns deleted rows."""
+    record_timestamp_ms: int | None = field(default=None, repr=False)
+    """The writer's time for the record, as Kafka's clients set it."""
+    null_headers: list[int] = field(default_factory=list, repr=False)
+    """The indexes of the headers whose value is null rather than empty."""
+    ttl: float | None = field(default=None, repr=False)
+    """The row expires so many seconds after `timestamp_ms`. `None`: the table's default applies."""
+
+
+@dataclass(frozen=True)
+class DeletedRows:
+    """The result of a deletion by prefix. A read with its position or its bookmark reflects all deletions."""
+
+    rows: int
+    """Their number. It lacks those of a step whose answer was lost."""
+    position: Position = field(repr=False)
+    bookmark: str = field(repr=False)
 
 
 @dataclass(frozen=True)

@@ -7,8 +7,10 @@ mod cache;
 mod results;
 mod stream;
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use pyo3::prelude::*;
+use pyo3::{prelude::*, types::{PyList, PyTuple}};
 use quorate_client::{
     Consistency, Level,
     table::{self, TableLimits},
@@ -16,9 +18,10 @@ use quorate_client::{
 
 pub use self::{cache::Cache, stream::Stream};
 use crate::{
-    arguments::{Number, ReadLevel, Seconds, consistency, invalid, part, plain},
+    arguments::{Number, ReadLevel, Seconds, consistency, invalid, part_conditions, plain},
     client::Client,
     failure::Failure,
+    packing::pack,
     pending::Pending,
     process::Owned,
     record::bytes,
@@ -34,6 +37,38 @@ impl<'a, 'py> FromPyObject<'a, 'py> for RowLimits {
         let keep = object.getattr("keep_deletions")?.extract::<Option<Seconds>>()?;
         let max_bytes = plain(object.getattr("max_bytes")?.extract()?);
         Ok(Self(TableLimits { max_bytes, keep_deletions: keep.map(|keep| keep.0) }))
+    }
+}
+
+/// A time to live. Python has seconds, and infinity for "never".
+pub struct Ttl {
+    /// As on the wire, where 0 is "never".
+    pub ms: u64,
+}
+
+impl Ttl {
+    pub fn seconds(ms: u64) -> f64 {
+        if ms == 0 { f64::INFINITY } else { Duration::from_millis(ms).as_secs_f64() }
+    }
+
+    pub fn finite(self) -> Option<Duration> {
+        (self.ms > 0).then(|| Duration::from_millis(self.ms))
+    }
+}
+
+impl<'a, 'py> FromPyObject<'a, 'py> for Ttl {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
+        let seconds: f64 = object.extract()?;
+        if seconds == f64::INFINITY {
+            return Ok(Self { ms: 0 });
+        }
+        let Seconds(ttl) = object.extract()?;
+        match u64::try_from(ttl.as_nanos().div_ceil(1_000_000)) {
+            Ok(ms) if ms > 0 => Ok(Self { ms }),
+            _ => Err(invalid("a time to live is a positive number of seconds, or math.inf")),
+        }
     }
 }
 
@@ -58,16 +93,24 @@ fn required(freshness: Freshness<'_>, default: Level) -> PyResult<Consistency> {
 
 /// The write that a `quorate.Write` describes.
 pub fn write(client: &quorate_client::Client, given: &Bound<'_, PyAny>) -> PyResult<table::Write> {
-    let part = part(given)?;
-    let mut write = client.table(&part.log).write().batch(part.batch).options(part.options);
+    let log: String = given.getattr("log")?.extract()?;
+    let mut write = client.table(&log).write().options(part_conditions(given)?);
+    let records = given.getattr("records")?;
+    let is_list = records.is_instance_of::<PyList>() || records.is_instance_of::<PyTuple>();
+    if !(is_list && records.is_empty()?) {
+        write = write.batch(pack(&records)?);
+    }
     for item in given.getattr("expect")?.call_method0("items")?.try_iter()? {
-        let (Key(key), offset) = item?.extract::<(Key, Option<Number>)>()?;
-        write = write.expect(key, plain(offset).into());
+        let (Key(key), offset) = item?.extract::<(Key, Bound<'_, PyAny>)>()?;
+        write = match offset.eq("any")? {
+            true => write.if_present(key),
+            false => write.expect(key, plain(offset.extract::<Option<Number>>()?).into()),
+        };
     }
     Ok(write)
 }
 
-/// The reads of a table. Its writes are calls of the client.
+/// The reads of a table. Most of its writes are calls of the client.
 #[pyclass(frozen, module = "quorate._native")]
 pub struct Table {
     table: Owned<table::Table>,
@@ -104,6 +147,8 @@ impl Table {
         to_key: Option<Key>,
         from_offset: Option<Number>,
         max_rows: Option<Number>,
+        reverse: bool,
+        keys_only: bool,
         freshness: Freshness<'_>,
     ) -> PyResult<Stream> {
         let scan = self.sdk()?.scan().prefix(prefix.0).from_key(from_key.0);
@@ -120,7 +165,23 @@ impl Table {
             }
             scan = scan.max_rows(rows);
         }
+        if reverse {
+            scan = scan.reverse();
+        }
+        if keys_only {
+            scan = scan.keys_only();
+        }
         Ok(Stream::scan(py, scan))
+    }
+
+    fn delete_prefix(&self, py: Python<'_>, prefix: Key, writer_epoch: Option<Number>) -> PyResult<Pending> {
+        let table = self.sdk()?.clone();
+        Ok(Pending::spawn(py, async move {
+            match plain(writer_epoch) {
+                Some(epoch) => table.delete_prefix_fenced(prefix.0, epoch).await,
+                None => table.delete_prefix(prefix.0).await,
+            }
+        }))
     }
 
     fn follow(
@@ -134,8 +195,9 @@ impl Table {
         Ok(Stream::follow(py, follow.resume_timeout(resume_timeout.map(|timeout| timeout.0))))
     }
 
-    fn cached(&self, py: Python<'_>, prefix: Key) -> PyResult<Pending> {
-        let (table, level) = (self.sdk()?.clone(), self.level);
+    fn cached(&self, py: Python<'_>, prefix: Key, level: Option<ReadLevel>) -> PyResult<Pending> {
+        let table = self.sdk()?.clone();
+        let level = level.map_or(self.level, |level| level.0);
         Ok(Pending::spawn(py, async move {
             table.cached_prefix(prefix.0).await.map(|cache| cache::Loaded { cache, level })
         }))

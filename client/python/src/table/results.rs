@@ -5,13 +5,15 @@ use pyo3::{
     prelude::*,
     types::{PyBytes, PyDict},
 };
-use quorate_client::table::{FollowEvent, FoundMany, Row, TableInfo, TableLimits};
+use quorate_client::table::{DeletedRows, FollowEvent, FoundMany, Row, TableInfo, TableLimits};
 
+use super::Ttl;
 use crate::results::{ToPython, dataclass};
 
 impl ToPython for TableInfo {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let limits = self.limits.as_ref().map(TableLimits::from).unwrap_or_default();
+        let default_ttl_ms = self.limits.as_ref().and_then(|limits| limits.default_ttl_ms);
         let keep = limits.keep_deletions.map(|keep| keep.as_secs_f64());
         let limits =
             dataclass!(py, TableLimits { max_bytes: limits.max_bytes, keep_deletions: keep })?;
@@ -22,6 +24,7 @@ impl ToPython for TableInfo {
                 size: self.bytes,
                 limits: limits,
                 incomplete: self.incomplete,
+                default_ttl: default_ttl_ms.map(Ttl::seconds),
             }
         )
     }
@@ -40,6 +43,22 @@ impl ToPython for Row {
                 timestamp_ms: self.timestamp_ms,
                 headers: headers.collect::<Vec<_>>(),
                 deleted: self.deleted,
+                record_timestamp_ms: self.record_timestamp_ms,
+                null_headers: self.null_headers.clone(),
+                ttl: self.ttl_ms.map(Ttl::seconds),
+            }
+        )
+    }
+}
+
+impl ToPython for DeletedRows {
+    fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        dataclass!(
+            py,
+            DeletedRows {
+                rows: self.rows,
+                position: self.position.to_python(py)?,
+                bookmark: self.bookmark.to_string(),
             }
         )
     }

@@ -1,0 +1,53 @@
+package quorate
+
+import (
+	"context"
+	"math"
+	"time"
+)
+
+// NeverExpire is the time to live of a row that stays although its table has a [TableLimits.DefaultTTL].
+const NeverExpire = time.Duration(math.MaxInt64)
+
+// PutWithTTL returns a record that sets the row of a key until it expires. The cluster then appends a deletion.
+func PutWithTTL(key string, value []byte, ttl time.Duration) Record {
+	return Record{Key: []byte(key), Value: value, TTL: &ttl}
+}
+
+// PutWithTTL is like [Table.Put], for a row that expires after a positive time. A later put replaces that time.
+func (t *Table) PutWithTTL(
+	ctx context.Context, key string, value []byte, ttl time.Duration, conditions ...KeyCondition,
+) (Appended, error) {
+	return t.Write(ctx, []Record{PutWithTTL(key, value, ttl)}, AppendOptions{}, conditions...)
+}
+
+// Rounds a positive time up, because 0 means "never" on the wire.
+func ttlToWire(ttl time.Duration) uint64 {
+	if ttl == NeverExpire {
+		return 0
+	}
+	return uint64((ttl-1)/time.Millisecond) + 1
+}
+
+func ttlFromWire(ms uint64) time.Duration {
+	if ms == 0 {
+		return NeverExpire
+	}
+	return milliseconds(ms)
+}
+
+func (l TableLimits) checkTTL() error {
+	if l.DefaultTTL < 0 {
+		return newError(ErrInvalid, "a time to live must be positive, not %v", l.DefaultTTL)
+	}
+	return nil
+}
+
+// Nodes before 0.9.0 ignore the default, and apply the rest of the request.
+func (l TableLimits) confirmTTL(log LogInfo) error {
+	if l.DefaultTTL == 0 || l.DefaultTTL == NeverExpire || log.Table != nil && log.Table.Limits.DefaultTTL > 0 {
+		return nil
+	}
+	const format = "table %q has its other settings, but its rows don't expire; upgrade all nodes, and set its limits again"
+	return newError(ErrUnsupported, format, log.Name).withEffect(EffectApplied)
+}
