@@ -3,6 +3,11 @@
 //!
 //! With the argument `careless` it uses the SDK wrongly, to show that the checkers notice.
 
+#[path = "conformance/lock.rs"]
+mod lock;
+#[path = "conformance/tables.rs"]
+mod tables;
+
 use std::{collections::BTreeMap, error::Error as StdError, io, sync::mpsc, time::Duration};
 
 use futures::future::join_all;
@@ -29,6 +34,14 @@ enum Command {
         expected_offset: Option<u64>,
     },
     Produce(Append),
+    Table(tables::Command),
+    Copy {
+        log: String,
+        to: String,
+    },
+    Lock {
+        log: String,
+    },
     Fence {
         log: String,
     },
@@ -122,6 +135,15 @@ async fn run(client: &Client, command: Command, careless: bool) -> Result<Value>
             let copies = records.iter().map(|record| format!("{record} copy")).collect();
             let parts = vec![part(log, records, None)?, part(to, copies, expected_offset)?];
             json!({"offset": client.append_multi(parts).await?[0].first_offset})
+        }
+        Command::Table(command) => tables::run(client, command).await?,
+        Command::Copy { log, to } => tables::copy(client, &log, to).await?,
+        Command::Lock { log } => {
+            let step = async |token: u64| -> Result<bool> {
+                Ok(client.append(&log, [token.to_string()]).await?.first_offset.is_multiple_of(2))
+            };
+            lock::with_lock(client, &log, step).await?;
+            json!({})
         }
         Command::Fence { log } => {
             json!({"epoch": client.fence(&log, None, None).await?.writer_epoch})

@@ -56,9 +56,9 @@ func FuzzBatchesAreDecodedAsByGeneratedCode(f *testing.F) {
 		var expected []ReadRecord
 		for at, one := range wire.Records {
 			record := Record{Value: one.Value, Key: one.Key, Deleted: one.Deleted, NullValue: one.NullValue}
-if one.TimestampMs != nil {
-record.Timestamp = time.UnixMilli(*one.TimestampMs)
-}
+			if one.TimestampMs != nil {
+				record.Timestamp = time.UnixMilli(*one.TimestampMs)
+			}
 			for _, header := range one.Headers {
 				record.addHeader(Header{header.Key, header.Value}, header.NullValue)
 			}

@@ -73,8 +73,8 @@ func (t *Table) scan(ctx context.Context, options ScanOptions) (*Scanner, *Error
 				ToKey:       nilIfEmpty([]byte(options.ToKey)),
 				FromOffset:  options.FromOffset,
 				MaxRows:     options.MaxRows,
-Reverse: options.Reverse,
-KeysOnly: options.KeysOnly,
+				Reverse:     options.Reverse,
+				KeysOnly:    options.KeysOnly,
 				Consistency: required.toWire(),
 				Incarnation: optional(t.incarnation),
 			})

@@ -44,9 +44,9 @@ func tableFromWire(table *pb.TableInfo) *TableInfo {
 		return nil
 	}
 	limits := TableLimits{
-		MaxBytes: table.Limits.GetMaxBytes(),
+		MaxBytes:      table.Limits.GetMaxBytes(),
 		KeepDeletions: milliseconds(table.Limits.GetKeepDeletionsMs()),
-		DefaultTTL: milliseconds(table.Limits.GetDefaultTtlMs()),
+		DefaultTTL:    milliseconds(table.Limits.GetDefaultTtlMs()),
 	}
 	return &TableInfo{table.Keys, table.Bytes, limits, table.Incomplete}
 }

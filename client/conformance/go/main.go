@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 
 // A command from the harness. The README lists them.
 type command struct {
+	tableCommand
 	Do             string   `json:"do"`
 	Log            string   `json:"log"`
 	Records        []string `json:"records"`
@@ -111,6 +113,15 @@ func run(client *quorate.Client, c command) (answer, error) {
 		return tail(ctx, client, c)
 	case "append_multi":
 		return appendMulti(ctx, client, c)
+	case "table":
+		return callTable(ctx, client, c)
+	case "copy":
+		return copyRecords(ctx, client, c)
+	case "lock":
+		return answer{}, withLock(ctx, client, c.Log, func(token uint64) (bool, error) {
+			appended, err := client.Append(ctx, c.Log, quorate.Text(strconv.FormatUint(token, 10)))
+			return appended.FirstOffset%2 == 0, err
+		})
 	case "fence":
 		fenced, err := client.Fence(ctx, c.Log, quorate.FenceOptions{})
 		return answer{"epoch": fenced.WriterEpoch}, err

@@ -122,6 +122,18 @@ class Cluster:
         assert ran.returncode == 0, f"quorate {' '.join(arguments)}: {ran.stderr}"
         return ran.stdout
 
+    def hold_lock(self, log: str) -> None:
+        """Takes the lock of this name, which must be free. Appends the token to the log now, and a moment later."""
+        options = ("--endpoints", ",".join(self._launcher.endpoints), "--timeout", "60s")
+        append = 'echo $QUORATE_LOCK_TOKEN | "$@" >/dev/null 2>&1'
+        script = ["sh", "-ec", f"{append}; echo held; sleep 1; {append}", "sh", *self._command("append", log, *options)]
+        holder = subprocess.Popen(
+            self._command("lock", log, "--wait", "0", *options, "--", *script), stdout=subprocess.PIPE
+        )
+        assert holder.stdout is not None
+        assert holder.stdout.readline(), "quorate lock has failed"
+        threading.Thread(target=holder.communicate).start()
+
     def _try(self, *arguments: str) -> bool:
         return self._run(*arguments).returncode == 0
 

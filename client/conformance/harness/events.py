@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from concurrent.futures import Future
 from itertools import count
@@ -10,6 +11,12 @@ from .cluster import Cluster
 from .faults import Fault, Faults, Message
 from .history import History
 from .runner import Runner
+from .scenario import Json
+
+# Records as Kafka's clients can write them.
+_HEADERS = [{"name": "empty", "value": ""}, {"name": "null", "null_value": True}]
+_NULL_HEADER: list[Json] = [{"key": "k", "value": "v", "record_timestamp_ms": 1700000000123, "headers": _HEADERS}]
+_NULL_AND_EMPTY: list[Json] = [{"null_value": True, "record_timestamp_ms": 0}, {"value": ""}]
 
 
 class Events:
@@ -34,6 +41,9 @@ class Events:
             "move the leader": _before(cluster.move_leader),
             "kill the client": _before(self._kill_clients),
             "append another record": _before(self._append_another),
+            "append a null header": _before(lambda: self._append_json(_NULL_HEADER)),
+            "append a null and an empty value": _before(lambda: self._append_json(_NULL_AND_EMPTY)),
+            "run a command under the lock": _before(lambda: cluster.hold_lock(log)),
             "fence the log": _before(self._fence),
             "recreate the log": _before(self._recreate),
         }
@@ -54,6 +64,9 @@ class Events:
         record = f"another {next(self._others)}"
         self._cluster.quorate("append", self._log, stdin=record)
         self._history.note_other("log", record)
+
+    def _append_json(self, records: list[Json]) -> None:
+        self._cluster.quorate("append", self._log, "--format", "json", stdin="\n".join(map(json.dumps, records)))
 
     def _fence(self) -> None:
         # On a busy machine, a fence may be repeated, and so raise the epoch by more than one.

@@ -15,6 +15,7 @@ class History:
     def __init__(self) -> None:
         self._appended: dict[str, list[Appended]] = defaultdict(list)
         self._seen: dict[str, list[Seen]] = defaultdict(list)
+        self._locked: set[str] = set()
         self._consumed: list[tuple[str, str]] = []
 
     def note(self, step: int, command: Json, answer: Json) -> None:
@@ -31,6 +32,8 @@ class History:
                 self._appended[command["to"]].append(Appended(copies, [effect] * len(copies), step=step))
             case "work" if "error" not in answer:
                 self._appended[command["to"]].append(Appended(command["fail"], ["APPLIED"] * len(command["fail"])))
+            case "lock":
+                self._locked.add(log)
             case "consume" if "error" not in answer:
                 self._consumed.append((log, command["to"]))
             case "read" | "tail" if "error" not in answer:
@@ -52,9 +55,16 @@ class History:
         for log, to in self._consumed:
             results = [f"{record} done" for call in self._appended[log] for record in call.records]
             self._appended[to].append(Appended(results, ["APPLIED"] * len(results)))
-        return [
+        return [problem for log in self._locked for problem in _overlaps(read(log))] + [
             problem for log, calls in self._appended.items() for problem in check(read(log), calls, self._seen[log])
         ]
+
+
+def _overlaps(values: list[str]) -> list[str]:
+    """Each holder of a lock appends its token twice."""
+    tokens = [int(value) for value in values]
+    in_turns = sorted([*set(tokens)] * 2)
+    return [] if tokens == in_turns else [f"the holders of a lock overlap, or their tokens don't rise: {tokens}"]
 
 
 def _outcomes(answer: Json, command: Json) -> list[Outcome]:

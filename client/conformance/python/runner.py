@@ -11,6 +11,9 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Any
 
+from lock import with_lock
+from tables import call_table, copy
+
 import quorate
 
 Json = dict[str, Any]
@@ -59,6 +62,12 @@ async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911, 
             return await consume(client, command)
         case "work":
             return await work(client, command)
+        case "table":
+            return await call_table(client, command)
+        case "copy":
+            return await copy(client, command)
+        case "lock":
+            return await lock(client, log)
         case "fence":
             return {"epoch": (await client.fence(log)).writer_epoch}
         case "trim":
@@ -106,6 +115,16 @@ async def produce(client: quorate.Client, command: Json) -> Json:
         if not answer:
             raise
     return answer
+
+
+async def lock(client: quorate.Client, log: str) -> Json:
+    """Holds the lock of this name, and appends its token twice."""
+
+    async def step(token: int) -> bool:
+        return (await client.append(log, str(token))).first_offset % 2 == 0
+
+    await with_lock(client, log, step)
+    return {}
 
 
 async def take(records: quorate.Reader, count: int) -> list[str]:

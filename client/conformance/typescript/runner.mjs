@@ -4,6 +4,8 @@
 import { createInterface } from "node:readline";
 
 import { Quorate, QuorateError } from "../../typescript/dist/index.js";
+import { withLock } from "./lock.mjs";
+import { callTable, copy } from "./tables.mjs";
 
 /**
  * A command from the harness. The README lists them.
@@ -59,6 +61,13 @@ async function run(quorate, command) {
     }
     case "produce":
       return { results: await produce(quorate, command) };
+    case "table":
+      return callTable(quorate, command);
+    case "copy":
+      return copy(quorate, command);
+    case "lock":
+      await withLock(quorate, log, async (token) => (await quorate.append(log, String(token))).firstOffset % 2 === 0);
+      return {};
     case "fence":
       return { epoch: (await quorate.fence(log)).writerEpoch };
     case "trim":

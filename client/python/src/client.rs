@@ -513,9 +513,17 @@ impl Client {
         })
     }
 
-    fn set_default_ttl(&self, py: Python<'_>, name: String, ttl: Option<table::Ttl>, incarnation: Option<Number>) -> PyResult<Pending> {
+    fn set_default_ttl(
+        &self,
+        py: Python<'_>,
+        name: String,
+        ttl: Option<table::Ttl>,
+        incarnation: Option<Number>,
+    ) -> PyResult<Pending> {
         let ttl = ttl.and_then(table::Ttl::finite);
-        self.call(py, |client| async move { client.set_default_ttl(&name, ttl, plain(incarnation)).await })
+        self.call(py, |client| async move {
+            client.set_default_ttl(&name, ttl, plain(incarnation)).await
+        })
     }
 
     fn set_table_limits(
@@ -566,8 +574,11 @@ impl Client {
             drop(append);
             if let (Some(session), Ok(appended)) = (session, &appended) {
                 for (log, one) in logs.iter().zip(appended) {
-// A write with only conditions has changed nothing.
-if one.next_offset > one.first_offset { session.observe(log, one); } }
+                    // A write with only conditions has changed nothing.
+                    if one.next_offset > one.first_offset {
+                        session.observe(log, one);
+                    }
+                }
             }
             appended
         })

@@ -134,7 +134,9 @@ impl Record {
                 Ok("headers") => headers = field,
                 Ok("deleted") => deleted = field.map(|field| field.extract()).transpose()?,
                 Ok("ttl") => ttl = field.map(|field| field.extract()).transpose()?,
-                Ok("record_timestamp_ms") => timestamp_ms = field.map(|field| field.extract()).transpose()?,
+                Ok("record_timestamp_ms") => {
+                    timestamp_ms = field.map(|field| field.extract()).transpose()?
+                }
                 _ => {
                     return Err(PyTypeError::new_err(format!(
                         "a record has no field {name:?}, only 'value', 'key', 'headers', 'deleted', \
@@ -144,7 +146,14 @@ impl Record {
                 }
             }
         }
-        Self::new(value.as_ref(), key.as_ref(), headers.as_ref(), deleted.unwrap_or(false), ttl, timestamp_ms)
+        Self::new(
+            value.as_ref(),
+            key.as_ref(),
+            headers.as_ref(),
+            deleted.unwrap_or(false),
+            ttl,
+            timestamp_ms,
+        )
     }
 
     /// The same record, to be appended again.

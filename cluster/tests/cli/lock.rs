@@ -1,6 +1,6 @@
 //! `quorate lock`: one command at a time, rising tokens, exit codes, signals and lost leases.
 
-use std::{fs, io::Write as _, os::unix::process::CommandExt as _, process::Stdio};
+use std::{fs, io::Write as _, os::unix::process::CommandExt as _, path::Path, process::Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -201,4 +201,20 @@ fn the_command_is_stopped_when_the_cluster_is_silent() {
     let mut holder = holder(&cluster, "6s", HOLD);
     cluster.pause_node(1);
     assert_eq!(exit_code(&cluster, &mut holder), Some(76));
+}
+
+#[test]
+fn the_examples_in_the_manual_are_those_of_the_conformance_tests() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let page = fs::read_to_string(root.join("docs/locks.md")).unwrap();
+    for (language, file) in [
+        ("rust,ignore", "client/examples/conformance/lock.rs"),
+        ("python", "client/conformance/python/lock.py"),
+        ("go", "client/conformance/go/lock.go"),
+        ("js", "client/conformance/typescript/lock.mjs"),
+    ] {
+        let from_example = page.split_once(&format!("```{language}\n")).expect("an example").1;
+        let example = from_example.split_once("```").expect("its end").0;
+        assert!(fs::read_to_string(root.join(file)).unwrap().ends_with(example), "{file}");
+    }
 }

@@ -475,7 +475,13 @@ class Client:
         self, name: str, if_absent: bool, level: Level | None, retention: Retention | None
     ) -> Pending[CreatedLog]: ...
     def create_table(
-        self, name: str, if_absent: bool, level: Level | None, retention: Retention | None, limits: TableLimits | None, default_ttl: float | None
+        self,
+        name: str,
+        if_absent: bool,
+        level: Level | None,
+        retention: Retention | None,
+        limits: TableLimits | None,
+        default_ttl: float | None,
     ) -> Pending[CreatedLog]: ...
     def set_default_ttl(self, name: str, ttl: float | None, incarnation: int | None) -> Pending[LogInfo]: ...
     def set_table_limits(self, name: str, limits: TableLimits, incarnation: int | None) -> Pending[LogInfo]: ...

@@ -10,7 +10,10 @@ mod stream;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pyo3::{prelude::*, types::{PyList, PyTuple}};
+use pyo3::{
+    prelude::*,
+    types::{PyList, PyTuple},
+};
 use quorate_client::{
     Consistency, Level,
     table::{self, TableLimits},
@@ -174,7 +177,12 @@ impl Table {
         Ok(Stream::scan(py, scan))
     }
 
-    fn delete_prefix(&self, py: Python<'_>, prefix: Key, writer_epoch: Option<Number>) -> PyResult<Pending> {
+    fn delete_prefix(
+        &self,
+        py: Python<'_>,
+        prefix: Key,
+        writer_epoch: Option<Number>,
+    ) -> PyResult<Pending> {
         let table = self.sdk()?.clone();
         Ok(Pending::spawn(py, async move {
             match plain(writer_epoch) {

@@ -107,7 +107,13 @@ class Table(Gets):
         return await self.write(record, expect=_expect(key, if_offset, if_absent, if_present))
 
     async def delete(
-        self, key: Key, *, headers: Headers | None = None, if_offset: int | None = None, if_absent: bool = False, if_present: bool = False
+        self,
+        key: Key,
+        *,
+        headers: Headers | None = None,
+        if_offset: int | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
     ) -> Appended:
         """Removes the row of a key. A key without a row is no error. The other arguments are those of `put`."""
         record = Record(key=key, headers=headers, deleted=True)
@@ -177,7 +183,9 @@ class Table(Gets):
         [b'ada', b'alan']
         """
         freshness = level, at_least, bookmark, on_unmet
-        return Scanner(self._source.scan(prefix, from_key, to_key, from_offset, max_rows, reverse, keys_only, freshness))
+        return Scanner(
+            self._source.scan(prefix, from_key, to_key, from_offset, max_rows, reverse, keys_only, freshness)
+        )
 
     def follow(
         self,

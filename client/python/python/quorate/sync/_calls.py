@@ -268,13 +268,25 @@ class Calls:
         level: Level | None = None,
         retention: Retention | None = None,
         limits: TableLimits | None = None,
+        default_ttl: float | None = None,
     ) -> CreatedLog:
         """Creates a log that is a `Table` for its whole life. The other arguments are those of `create_log`.
+
+        Rows without a `ttl` of their own expire `default_ttl` seconds after they were written.
 
         It raises `LogExists` if an ordinary log has the name, even with `if_absent`, and an error of the kind
         `"UNSUPPORTED"` while a node runs a release without tables.
         """
-        return wait(self._client.create_table(name, if_absent, level, retention, limits))
+        return wait(self._client.create_table(name, if_absent, level, retention, limits, default_ttl))
+
+    def set_default_ttl(self, name: str, ttl: float | None, *, incarnation: int | None = None) -> LogInfo:
+        """Changes after how many seconds the rows of a table expire, including those that it has. `None`: they stay.
+
+        >>> created = client.create_table("sessions", default_ttl=60)
+        >>> (client.set_default_ttl("sessions", 3600)).table.default_ttl
+        3600.0
+        """
+        return wait(self._client.set_default_ttl(name, ttl, incarnation))
 
     def set_table_limits(self, name: str, limits: TableLimits, *, incarnation: int | None = None) -> LogInfo:
         """Replaces all limits of a table. A table that exceeds the new limits keeps its rows."""

@@ -10,7 +10,7 @@ from .. import _native
 from .._native import Appended, Position, Record
 from ..errors import Error, Invalid
 from ..results import Level, OnUnmet, Records
-from ..tables import Expect, Found, FoundMany, Key, Write
+from ..tables import DeletedRows, Expect, Expected, Found, FoundMany, Key, Write
 from ._rows import Follower, Scanner
 from ._wait import wait
 
@@ -46,7 +46,7 @@ class Gets:
         bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
     ) -> FoundMany:
-        """Returns the rows of 1 to 1000 keys, all from one state. Together, they may have at most 4 MiB."""
+        """Returns the rows of up to 1000 keys, all from one state. Together, they may have at most 4 MiB."""
         if isinstance(keys, (str, bytes)):
             raise TypeError("get_many takes a list of keys; for one key, use get")
         return wait(self._source.get(list(keys), (level, at_least, bookmark, on_unmet)))
@@ -61,8 +61,8 @@ class Table(Gets):
     >>> (users.get("ada")).row
     Row(key=b'ada', value=b'{"mail":"ada@example.org"}', offset=0)
 
-    Rows stay until their key is deleted, even if their records are trimmed. Every write takes effect exactly once: if
-    an answer is lost, the client's retry reports the original success, and not a mismatch with its own row.
+    Rows stay until they are deleted or expire, even if their records are trimmed. Every write takes effect exactly
+    once: if an answer is lost, the client's retry reports the original success, not a mismatch with its own row.
     """
 
     __slots__ = ("_client", "_incarnation", "_name", "_session")
@@ -86,29 +86,51 @@ class Table(Gets):
         headers: Headers | None = None,
         if_offset: int | None = None,
         if_absent: bool = False,
+        if_present: bool = False,
+        ttl: float | None = None,
     ) -> Appended:
         """Sets the row of a key to a value, as in `Record`. The row's offset is the result's `first_offset`.
 
-        With `if_offset`, the key's row must have this offset, and with `if_absent`, there must be none.
+        With `if_offset`, the key's row must have this offset. With `if_absent`, there must be none, and with
+        `if_present`, any. The row expires after `ttl` seconds; `math.inf` overrides the table's default.
 
-        >>> created = client.create_table("locks")
-        >>> locks = client.table("locks")
-        >>> done = locks.put("printer", "ada", if_absent=True)
+        >>> created = client.create_table("owners")
+        >>> owners = client.table("owners")
+        >>> done = owners.put("printer", "ada", if_absent=True)
         >>> try:
-        ...     locks.put("printer", "bob", if_absent=True)
+        ...     owners.put("printer", "bob", if_absent=True)
         ... except quorate.KeyMismatch as error:
         ...     print(error.key, error.key_offset)
         b'printer' 0
-        >>> done = locks.delete("printer", if_offset=done.first_offset)
+        >>> done = owners.delete("printer", if_offset=done.first_offset)
         """
-        return self.write(Record(value, key=key, headers=headers), expect=_expect(key, if_offset, if_absent))
+        record = Record(value, key=key, headers=headers, ttl=ttl)
+        return self.write(record, expect=_expect(key, if_offset, if_absent, if_present))
 
     def delete(
-        self, key: Key, *, headers: Headers | None = None, if_offset: int | None = None, if_absent: bool = False
+        self,
+        key: Key,
+        *,
+        headers: Headers | None = None,
+        if_offset: int | None = None,
+        if_absent: bool = False,
+        if_present: bool = False,
     ) -> Appended:
         """Removes the row of a key. A key without a row is no error. The other arguments are those of `put`."""
         record = Record(key=key, headers=headers, deleted=True)
-        return self.write(record, expect=_expect(key, if_offset, if_absent))
+        return self.write(record, expect=_expect(key, if_offset, if_absent, if_present))
+
+    def delete_prefix(self, prefix: Key, *, writer_epoch: int | None = None) -> DeletedRows:
+        """Removes the rows whose keys begin with a prefix; the empty one removes all.
+
+        It takes atomic steps of up to 1000 keys. Rows that are written during the call may stay.
+
+        >>> created = client.create_table("users")
+        >>> done = client.table("users").write({"key": key, "value": 1} for key in ["bob", "alan", "ada"])
+        >>> client.table("users").delete_prefix("a")
+        DeletedRows(rows=2)
+        """
+        return wait(self._source.delete_prefix(prefix, writer_epoch))
 
     def write(
         self,
@@ -143,6 +165,8 @@ class Table(Gets):
         to_key: Key | None = None,
         from_offset: int | None = None,
         max_rows: int | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
         level: Level | None = None,
         at_least: Position | Iterable[Position] | None = None,
         bookmark: str | None = None,
@@ -150,6 +174,7 @@ class Table(Gets):
     ) -> Scanner:
         """Starts a scan: the rows with a prefix, from `from_key` to before `to_key`, sorted by the bytes of their keys.
 
+        `reverse` begins with the highest of these keys, and `keys_only` leaves out values and headers.
         `from_offset` instead selects the rows from an offset on, sorted by offset, with the deletions that the table
         remembers. The other arguments are those of `Client.read`.
 
@@ -159,7 +184,9 @@ class Table(Gets):
         [b'ada', b'alan']
         """
         freshness = level, at_least, bookmark, on_unmet
-        return Scanner(self._source.scan(prefix, from_key, to_key, from_offset, max_rows, freshness))
+        return Scanner(
+            self._source.scan(prefix, from_key, to_key, from_offset, max_rows, reverse, keys_only, freshness)
+        )
 
     def follow(
         self,
@@ -189,9 +216,17 @@ class Table(Gets):
         """
         return Follower(self._source.follow(prefix, resume_timeout, (level, at_least, bookmark, on_unmet)))
 
-    def cached(self, prefix: Key = "") -> Cache:
-        """Loads the rows with a prefix into memory, and keeps them current until the cache is closed."""
-        return Cache(wait(self._source.cached(prefix)))
+    def cached(self, prefix: Key = "", *, level: Level | None = None) -> Cache:
+        """Loads the rows with a prefix into memory, and keeps them current until the cache is closed.
+
+        `level` is for gets that name none. Without it, they have the table's own level, and ask the cluster.
+
+        >>> created = client.create_table("users")
+        >>> with client.table("users").cached(level="eventual") as users:
+        ...     print((users.get("ada")).local)
+        True
+        """
+        return Cache(wait(self._source.cached(prefix, level)))
 
 
 class Cache(Gets):
@@ -236,7 +271,11 @@ class Cache(Gets):
         self._source.close()
 
 
-def _expect(key: Key, offset: int | None, absent: bool) -> dict[Key, int | None]:
+def _expect(key: Key, offset: int | None, absent: bool, present: bool) -> dict[Key, Expected]:
+    if present:
+        if absent or offset is not None:
+            raise Invalid("if_present can't be combined with if_offset or if_absent")
+        return {key: "any"}
     if absent and offset is not None:
         raise Invalid("give only one of if_offset and if_absent")
     return {key: offset} if absent or offset is not None else {}
