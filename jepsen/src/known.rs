@@ -32,14 +32,6 @@ pub const ALL: &[Known] = &[
         name: "group-left-behind",
         what: "a switch carries a consumer group's offsets, but not the group",
     },
-    Known {
-        name: "key-compacted-early",
-        what: "an update hides its key's compacted record before min.compaction.lag.ms",
-    },
-    Known {
-        name: "tombstone-dropped-early",
-        what: "a reader within delete.retention.ms gets a value, but not its old tombstone",
-    },
 ];
 
 /// Records the result of the case with this name. `failure` is what it saw, or `None` if it passed.

@@ -34,7 +34,7 @@ pub use crate::{
         commands::{Split, SplitStep},
         ties::commands::MirrorTies,
     },
-    table::commands::*,
+    table::{commands::*, compaction::commands::*},
 };
 
 /// A command with the type of its answer.
@@ -249,6 +249,7 @@ commands! {
     CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel,
     EndProducer,
     SetRetention, Retain,
+    SetCleanup, Compact,
     SetTableLimits, ExpireRows, DeleteRows, SetAttributes,
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
     CopyLogs, ReportArchive, SetArchiveReads,

@@ -31,6 +31,9 @@
 //! | row      | `Z` incarnation, offset                                         | the key of that row          |
 //! | row      | `[` incarnation, deadline, offset                               | empty                        |
 //! | rows due | `r` time, incarnation                                           | empty                        |
+//! | replaced | `\` incarnation, offset                                         | a topic's replaced row       |
+//! | replaced | `]` incarnation, the offset of its successor, offset            | empty                        |
+//! | step due | `c` time, incarnation                                           | empty                        |
 //! | stretch  | `S` incarnation, the offset at which it ends                    | its latest record time, i64  |
 //! | joint    | `J`                                                             | latest step across routing keys |
 //! | ties     | `J` 0                                                           | [`crate::split::ties::RecordedSince`] |
@@ -109,6 +112,14 @@ pub const ROW_BY_OFFSET: u8 = b'Z';
 pub const ROW_BY_DEADLINE: u8 = b'[';
 /// Table of users' tables by when their next row may expire. Its keys are like those of [`DUE`].
 pub const ROWS_DUE: u8 = b'r';
+/// The replaced rows of compacted topics, by offset.
+pub const REPLACED_ROW: u8 = b'\\';
+/// The same rows by the offsets of their successors.
+pub const SUCCESSOR: u8 = b']';
+/// All that a user's table stores in addition to its log, in ascending order.
+pub const OF_TABLE: [u8; 5] = [ROW, ROW_BY_OFFSET, ROW_BY_DEADLINE, REPLACED_ROW, SUCCESSOR];
+/// Table of users' tables by when their next step of compaction is due.
+pub const COMPACTION_DUE: u8 = b'c';
 /// Table of the stretches in the index of record times.
 pub const STRETCH: u8 = b'S';
 /// Table of ties, and of the row about the latest atomic step across routing keys.
@@ -365,6 +376,47 @@ pub fn parse_row_by_deadline(key: &[u8]) -> Result<(TimestampMs, Offset), Malfor
 #[must_use]
 pub fn rows_due(due: TimestampMs, incarnation: Incarnation) -> Key {
     key(ROWS_DUE, [due.0, incarnation.0])
+}
+
+/// Key of a replaced row.
+#[must_use]
+pub fn replaced_row(incarnation: Incarnation, offset: Offset) -> Key {
+    key(REPLACED_ROW, [incarnation.0, offset.0])
+}
+
+/// Key under which a replaced row is listed by its successor.
+#[must_use]
+pub fn successor(incarnation: Incarnation, successor: Offset, replaced: Offset) -> Key {
+    key(SUCCESSOR, [incarnation.0, successor.0, replaced.0])
+}
+
+/// The offset of the replaced row in such a key.
+///
+/// # Errors
+/// [`Malformed`] if it is none.
+pub fn parse_successor(key: &[u8]) -> Result<Offset, Malformed> {
+    let mut input = fields(key, SUCCESSOR, "not the key of a successor")?;
+    let _incarnation = input.u64_be()?;
+    let _successor = input.u64_be()?;
+    let replaced = Offset(input.u64_be()?);
+    input.end().map(|()| replaced)
+}
+
+/// Key of a table whose next step of compaction is due at the time `due`.
+#[must_use]
+pub fn compaction_due(due: TimestampMs, incarnation: Incarnation) -> Key {
+    key(COMPACTION_DUE, [due.0, incarnation.0])
+}
+
+/// The table in such a key.
+///
+/// # Errors
+/// [`Malformed`] if it is none.
+pub fn parse_compaction_due(key: &[u8]) -> Result<Incarnation, Malformed> {
+    let mut input = fields(key, COMPACTION_DUE, "not the key of a table that is due")?;
+    let _due = input.u64_be()?;
+    let incarnation = Incarnation(input.u64_be()?);
+    input.end().map(|()| incarnation)
 }
 
 /// Key of the stretch of a log that ends before the offset `end`.

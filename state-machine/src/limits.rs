@@ -209,8 +209,15 @@ limits! {
     /// Most key conditions in one part of an append. Apply reads a row for each.
     Replicated MAX_KEY_CONDITIONS as "key_conditions": usize = 64;
 
-    /// Rows that an append passes in search of expired deletions, in addition to two for each row that it changes.
+    /// Below format level 14: rows that an append passes in search of expired deletions,
+    /// in addition to two for each row that it changes.
     Replicated TABLE_SWEEP: usize = 64;
+
+    /// Rows that one part of a step of compaction reads. Appends wait while a step is applied.
+    Replicated COMPACTION_STEP_ROWS: usize = 1024;
+
+    /// Bytes of rows after which such a part ends.
+    Replicated COMPACTION_STEP_BYTES: usize = 1024 * 1024;
 
     /// Most keys that one step of expiry or of a deletion by prefix passes. Appends wait for a step.
     Replicated REMOVAL_KEYS: usize = 1000;

@@ -62,6 +62,8 @@ pub enum Accepted {
     RetentionSet(LogDescription),
     /// The log after the change.
     TableLimitsSet(LogDescription),
+    /// A step of compaction, and whether another one can follow at once.
+    Compacted(Incarnation, bool),
     /// A step of expiry, or of a deletion by prefix.
     RowsRemoved(RemovedRows),
     /// The log after the change.
@@ -429,6 +431,18 @@ pub enum Refused {
         "log {0:?} is not a table. A log must be created as one: quorate log create NAME --table"
     )]
     NoTable(LogName),
+    /// The table's policy deletes rows, which its followers and caches would not notice.
+    #[error(
+        "log {0:?} can't be used by key, because its topic's cleanup.policy is not compact. Read its \
+         records, or set cleanup.policy=compact"
+    )]
+    NoKeyAccess(LogName),
+    /// The table's rows lag behind a change of its policy.
+    #[error(
+        "the rows of table {0:?} are still being built from its records. The request had no effect; \
+         try again shortly"
+    )]
+    RowsNotReady(LogName),
     /// A record has a time to live, but its log has no rows.
     #[error(
         "a record has a time to live, but log {0:?} is not a table. Leave it out, and limit the age \
@@ -559,6 +573,8 @@ impl Refused {
             Self::LinkState { .. } => 35,
             Self::TooManyLinks { .. } => 36,
             Self::NoTable(_) => 37,
+            Self::NoKeyAccess(_) => 51,
+            Self::RowsNotReady(_) => 52,
             Self::BadKey { .. } => 38,
             Self::KeyMismatch { .. } => 39,
             Self::TableFull { .. } => 40,

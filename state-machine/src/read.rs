@@ -3,6 +3,7 @@
 
 mod batches;
 mod check;
+mod compaction;
 mod export;
 mod lag;
 mod links;

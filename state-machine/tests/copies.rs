@@ -29,11 +29,14 @@ pub(super) struct Group {
     pub(super) items: Vec<ApplyItem>,
     /// The leader's tenure. Its wall clock stands still, except in `run_at`.
     led_ms: Option<u64>,
+    /// Long histories are applied again in only so many ways.
+    pub(super) most_splits: usize,
 }
 
 impl Group {
     pub(super) fn new() -> Self {
-        let mut this = Self { state: Memory::new(), items: Vec::new(), led_ms: None };
+        let mut this =
+            Self { state: Memory::new(), items: Vec::new(), led_ms: None, most_splits: usize::MAX };
         this.ok(RaiseLevel { level: FormatLevel::COPIES, version: "0.8.0".to_owned() });
         this
     }
@@ -98,7 +101,7 @@ impl Drop for Group {
         if std::thread::panicking() {
             return;
         }
-        for split in 0..self.items.len() {
+        for split in (0..self.items.len()).step_by(self.items.len().div_ceil(self.most_splits)) {
             let mut other = Memory::new();
             other.apply(&self.items[..split]).unwrap();
             other.apply(&self.items[split..]).unwrap();

@@ -4,6 +4,7 @@
 
 mod attributes;
 mod commits;
+mod compaction;
 mod copies;
 mod counting;
 mod entry;

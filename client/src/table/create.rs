@@ -21,13 +21,14 @@ pub struct TableLimits {
     /// A write that would make the rows grow past this size is refused with
     /// [`TableFull`](ErrorKind::TableFull). `None`: no limit.
     pub max_bytes: Option<u64>,
-    /// How long deletions are remembered for [`Scan::from_offset`](super::Scan::from_offset).
+    /// How long deletions are remembered after they were trimmed, for
+    /// [`Scan::from_offset`](super::Scan::from_offset).
     /// `None`: one day.
     pub keep_deletions: Option<Duration>,
 }
 
 impl TableLimits {
-    fn to_wire(self) -> wire::TableLimits {
+    pub(crate) fn to_wire(self) -> wire::TableLimits {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let keep_deletions_ms = self.keep_deletions.map(ms);
         wire::TableLimits { max_bytes: self.max_bytes, keep_deletions_ms, ..Default::default() }

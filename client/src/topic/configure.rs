@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{
-    Pending, Topic, TopicError, Topics,
+    Pending, Topic, TopicError, Topics, cleanup,
     definition::stored_settings,
     limits::{self, Limits},
     logs,
@@ -54,19 +54,21 @@ impl Change {
                 Operation::Subtract(items) => settings.subtract(name, items),
             }?;
         }
-        if topic.is_table() {
+        if topic.is_foreign_table() {
             if settings.given(POLICY).is_some_and(|policy| policy != "compact") {
                 return Err(invalid(format!(
-                    "{POLICY} must stay compact, because the topic is a table, whose rows don't \
-                     expire; create another topic"
+                    "{POLICY} must stay compact, because the topic was created as a table, whose \
+                     users rely on its rows; create another topic"
                 )));
             }
-            settings.set_compact();
+            settings.set_policy("compact");
         }
         settings.check()?;
-        let mut changed = Topic { settings, ..topic.clone() };
+        let compacts = topic.compacts || !topic.is_table() && settings.compacts();
+        let mut changed = Topic { settings, compacts, ..topic.clone() };
         // Naming a setting applies it even if the first log has it already, because the others may not.
         changed.applying |= self.edits.iter().any(|edit| limits::depend_on(topic, &edit.name))
+            || changed.awaits_policy()
             || Limits::wanted(&changed, &topic.log) != Limits::wanted(topic, &topic.log);
         Ok(changed)
     }
@@ -103,17 +105,22 @@ async fn apply(topics: &Topics, mut topic: Topic) -> Result<(), TopicError> {
     let client = &topics.client;
     loop {
         let any_lost = &AtomicBool::new(false);
+        let any_deferred = &AtomicBool::new(false);
         let wanted = &topic;
         let limit_unless_lost = |index| async move {
-            match limit(topics, wanted, index).await {
+            match topics.partition(wanted, index).await {
                 Err(TopicError::Lost { .. }) => any_lost.store(true, Ordering::Relaxed),
-                limited => limited?,
+                log => {
+                    let has_policy = cleanup::limit(client, wanted, &log?, false).await?;
+                    any_deferred.fetch_or(!has_policy, Ordering::Relaxed);
+                }
             }
             Ok(())
         };
         // The first log is last, because its limits are reported as the topic's.
         logs::for_partitions(1..topic.partitions, limit_unless_lost).await?;
-        limit(topics, &topic, 0).await?;
+        let first = topics.partition(&topic, 0).await?;
+        cleanup::limit(client, &topic, &first, any_deferred.load(Ordering::Relaxed)).await?;
         // A lost partition may be restored with its earlier limits.
         topic.applying = any_lost.load(Ordering::Relaxed);
         if logs::store(client, &topic).await?.is_some() {
@@ -129,21 +136,6 @@ async fn apply(topics: &Topics, mut topic: Topic) -> Result<(), TopicError> {
     }
 }
 
-async fn limit(topics: &Topics, topic: &Topic, index: u32) -> Result<(), TopicError> {
-    let client = &topics.client;
-    let log = topics.partition(topic, index).await?;
-    let has = Limits::of(&log);
-    let wanted = Limits::wanted(topic, &log);
-    let incarnation = Some(log.incarnation);
-    if let Some(limits) = wanted.table.filter(|_| wanted.table != has.table) {
-        client.set_table_limits(&log.name, &limits, incarnation).await?;
-    }
-    if wanted.retention != has.retention {
-        client.set_retention_policy(&log.name, wanted.retention.as_ref(), incarnation).await?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -156,6 +148,7 @@ mod tests {
             Topic::new("t", 2, settings)
         };
         let (log, table) = (topic("retention.ms", "5"), topic(POLICY, "compact"));
+        let foreign = Topic { compacts: false, ..table.clone() };
         let edit = |name: &str, operation| Edit { name: name.to_owned(), operation };
         let set = |name, value: &str| edit(name, Operation::Set(value.to_owned()));
         for (topic, replaces, edits, applying) in [
@@ -171,9 +164,12 @@ mod tests {
             ),
             (&table, false, vec![set("segment.ms", "1")], Some(true)),
             (&table, false, vec![set("retention.ms", "1")], Some(false)),
-            (&table, true, vec![], Some(false)),
-            (&table, false, vec![set(POLICY, "delete")], None),
-            (&table, false, vec![edit(POLICY, Operation::Append("delete".into()))], None),
+            (&table, true, vec![], Some(true)),
+            (&foreign, true, vec![], Some(false)),
+            (&table, false, vec![set(POLICY, "delete")], Some(true)),
+            (&log, false, vec![set(POLICY, "compact")], Some(true)),
+            (&foreign, false, vec![set(POLICY, "delete")], None),
+            (&foreign, false, vec![edit(POLICY, Operation::Append("delete".into()))], None),
         ] {
             let change = Change { replaces, edits };
             let changed = change.applied_to(topic).map(|changed| changed.applying);

@@ -2,11 +2,15 @@
 
 use quorate_proto::topics::{
     APPLYING, COMPACTS, CREATED, CREATING, DELETING, ID, MAX_NAME_BYTES, MAX_PARTITIONS, Mark,
-    PARTITION_OF, PARTITIONS, SETTING, is_topic_name, log_name, partition_count,
+    PARTITION_OF, PARTITIONS, SETTING, attribute, is_topic_name, log_name, partition_count,
 };
 use uuid::Uuid;
 
-use super::{Settings, TopicError, limits, partition_for};
+use super::{
+    Settings, TopicError,
+    limits::{self, Limits},
+    partition_for,
+};
 use crate::{Attributes, LogInfo, attributes_of};
 
 /// Checks that a topic of this name can be created, and used by Kafka's clients.
@@ -56,16 +60,22 @@ pub(super) fn mark(id: Uuid) -> Attributes {
     Attributes::from([(PARTITION_OF.to_owned(), id.to_string())])
 }
 
-/// The settings in the attributes of a topic's first log. A table is compacted, whatever they say.
+/// The settings in the attributes of a topic's first log. A table that another program created is
+/// compacted, whatever they say.
 pub(super) fn stored_settings(log: &LogInfo) -> Settings {
     let entries = log.attributes.iter().flat_map(|attributes| &attributes.entries);
     let mut settings = Settings::stored(
         entries.filter_map(|entry| Some((entry.name.strip_prefix(SETTING)?, entry.value.as_str()))),
     );
-    if log.table.is_some() {
-        settings.set_compact();
+    if log.table.is_some() && !follows_settings(log) {
+        settings.set_policy("compact");
     }
     settings
+}
+
+/// Whether the settings of the topic that begins with `log` decide how its tables are trimmed.
+fn follows_settings(log: &LogInfo) -> bool {
+    attribute(log, COMPACTS).is_some() || Limits::of(log).cleanup.is_some()
 }
 
 /// A topic, as its first log describes it.
@@ -94,7 +104,7 @@ pub struct Topic {
 impl Topic {
     /// A topic that is about to be created.
     pub fn new(name: &str, partitions: u32, settings: Settings) -> Self {
-        let compacts = settings.compacts() && !settings.deletes();
+        let compacts = settings.compacts();
         let table = compacts.then(Default::default);
         let log = LogInfo { name: name.to_owned(), table, ..LogInfo::default() };
         let id = Some(Uuid::new_v4());
@@ -128,6 +138,7 @@ impl Topic {
         let created =
             attributes.get(CREATED).map_or(1, |count| count.parse().unwrap_or(partitions));
         let settings = stored_settings(&log);
+        let compacts = follows_settings(&log);
         let mut topic = Self {
             log,
             id,
@@ -136,7 +147,7 @@ impl Topic {
             creating: attributes.contains_key(CREATING),
             deleting: attributes.contains_key(DELETING),
             applying: attributes.contains_key(APPLYING),
-            compacts: attributes.contains_key(COMPACTS),
+            compacts,
             settings,
         };
         if !topic.applying {
@@ -170,6 +181,18 @@ impl Topic {
         self.log.table.is_some()
     }
 
+    /// Whether it was created as a table, and not as a topic.
+    pub(super) fn is_foreign_table(&self) -> bool {
+        self.is_table() && !self.compacts
+    }
+
+    /// Whether its `cleanup.policy` was set before the cluster could carry it out. Any
+    /// [`Topics::configure`](super::Topics::configure) after the upgrade puts it into effect.
+    pub fn awaits_policy(&self) -> bool {
+        let lacks_deletion = self.settings.deletes() && Limits::of(&self.log).cleanup.is_none();
+        self.settings.compacts() && (!self.is_table() || lacks_deletion) && !self.is_copy()
+    }
+
     /// Whether a mirror or a restore writes the topic's logs.
     pub fn is_copy(&self) -> bool {
         !self.log.mirror.is_empty() || !self.log.copying.is_empty()
@@ -192,7 +215,8 @@ impl Topic {
             (CREATING, flag(self.creating)),
             (DELETING, flag(self.deleting)),
             (APPLYING, flag(self.applying)),
-            (COMPACTS, flag(self.compacts)),
+            // A gateway of version 0.8.0 must not take a table that deletes for one that compacts.
+            (COMPACTS, flag(self.compacts && (self.applying || self.settings.compacts()))),
         ] {
             match value {
                 Some(value) => attributes.insert(name.to_owned(), value),

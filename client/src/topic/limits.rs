@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{LogInfo, Retention, RetentionPolicy, table::TableLimits};
+use quorate_proto::v1::{Cleanup, CleanupPolicy};
+
+use crate::{LogInfo, OnFull, Retention, RetentionPolicy, table::TableLimits};
 
 use super::{
     Topic,
@@ -13,48 +15,61 @@ use super::{
 };
 
 /// What a log keeps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Limits {
+    /// In a table that compacts, it decides when records are compacted.
     pub retention: Option<RetentionPolicy>,
     pub table: Option<TableLimits>,
+    /// `None` for an ordinary log, and for a table that only compacts.
+    pub cleanup: Option<Cleanup>,
 }
 
 impl Limits {
     pub fn of(log: &LogInfo) -> Self {
-        let table =
-            log.table.as_ref().map(|table| TableLimits::from(&table.limits.unwrap_or_default()));
-        Self { retention: RetentionPolicy::of(log), table }
+        let table = log.table.map(|table| table.limits.unwrap_or_default());
+        let cleanup = table.and_then(|limits| limits.cleanup);
+        let cleanup = cleanup.filter(|cleanup| cleanup.policy() != CleanupPolicy::Compact);
+        Self {
+            retention: RetentionPolicy::of(log),
+            table: table.as_ref().map(TableLimits::from),
+            cleanup: cleanup.map(|cleanup| Cleanup { first_offset: 0, ..cleanup }),
+        }
     }
 
-    /// The limits of `log`, with those replaced that the topic's settings decide.
+    /// The limits of `log`, with those replaced that the topic's settings decide. A log stays a
+    /// table once it has been compacted, because its rows may be all that is left of a key.
     pub fn wanted(topic: &Topic, log: &LogInfo) -> Self {
-        let Self { retention, table } = Self::of(log);
-        let mut policy = retention.unwrap_or_default();
         let settings = &topic.settings;
-        // A table that another program created may have readers that rely on its own retention.
-        if !topic.is_table() || topic.compacts {
-            let (age_ms, bytes) =
-                if topic.is_table() { uncompacted(settings) } else { kept(settings) };
-            policy.limits.max_age = age_ms.map(Duration::from_millis);
-            policy.limits.max_bytes = bytes;
-        }
+        let has = Self::of(log);
+        let table = has.table.or(settings.compacts().then(TableLimits::default));
         let keep_deletions = limit(settings, DELETE_RETENTION_MS).map(Duration::from_millis);
-        let unlimited = Retention { on_full: policy.limits.on_full, ..Retention::default() };
+        let retention = if topic.is_foreign_table() {
+            has.retention.map(|own| with_lag(own, settings))
+        } else if settings.compacts() {
+            uncompacted(settings).replace_in(has.retention)
+        } else {
+            kept(settings).replace_in(has.retention)
+        };
         Self {
-            retention: (policy != unlimited.into()).then_some(policy),
+            retention,
             table: table.map(|table| TableLimits { keep_deletions, ..table }),
+            cleanup: table.and(cleanup(settings)),
         }
+    }
+
+    /// The retention of an ordinary log that can't be compacted before its cluster is upgraded.
+    pub fn until_compacted(topic: &Topic, log: &LogInfo) -> Option<RetentionPolicy> {
+        kept_by_log(&topic.settings).replace_in(RetentionPolicy::of(log))
     }
 }
 
 /// Whether [`Limits::wanted`] depends on this setting.
 pub(super) fn depend_on(topic: &Topic, setting: &str) -> bool {
     match setting {
-        POLICY | RETENTION_MS | RETENTION_BYTES => !topic.is_table(),
-        MIN_COMPACTION_LAG_MS | MAX_COMPACTION_LAG_MS | SEGMENT_MS | SEGMENT_BYTES => {
-            topic.compacts
-        }
-        DELETE_RETENTION_MS => topic.is_table(),
+        POLICY => !topic.is_foreign_table(),
+        RETENTION_MS | RETENTION_BYTES => topic.settings.deletes() || !topic.is_table(),
+        MAX_COMPACTION_LAG_MS | SEGMENT_MS | SEGMENT_BYTES => topic.compacts,
+        MIN_COMPACTION_LAG_MS | DELETE_RETENTION_MS => topic.is_table(),
         _ => false,
     }
 }
@@ -64,40 +79,111 @@ fn limit(settings: &Settings, name: &str) -> Option<u64> {
     u64::try_from(settings.number(name)).ok()
 }
 
-/// The age and the size up to which an ordinary log keeps records. The cluster's least limit is 1.
-fn kept(settings: &Settings) -> (Option<u64>, Option<u64>) {
-    let limit = |name| limit(settings, name).map(|limit| limit.max(1));
-    // Kafka measures the size after compaction, so that limit would trim keys here which Kafka keeps.
-    let by_size = settings.deletes() && !settings.compacts();
-    (limit(RETENTION_MS).filter(|_| settings.deletes()), limit(RETENTION_BYTES).filter(|_| by_size))
+/// An age and a size up to which records stay.
+#[derive(Clone, Copy)]
+struct Bounds {
+    age_ms: Option<u64>,
+    bytes: Option<u64>,
 }
 
-/// The same for a table's log. It corresponds to the newest segment, which Kafka doesn't compact either.
-fn uncompacted(settings: &Settings) -> (Option<u64>, Option<u64>) {
+impl Bounds {
+    fn replace_in(self, policy: Option<RetentionPolicy>) -> Option<RetentionPolicy> {
+        let mut policy = policy.unwrap_or_default();
+        policy.limits.max_age = self.age_ms.map(Duration::from_millis);
+        policy.limits.max_bytes = self.bytes;
+        let unlimited = Retention { on_full: policy.limits.on_full, ..Retention::default() };
+        (policy != unlimited.into()).then_some(policy)
+    }
+}
+
+/// Beyond these bounds, a partition's records are deleted. The cluster's least limit is 1.
+fn kept(settings: &Settings) -> Bounds {
+    let limit = |name| limit(settings, name).filter(|_| settings.deletes()).map(|most| most.max(1));
+    Bounds { age_ms: limit(RETENTION_MS), bytes: limit(RETENTION_BYTES) }
+}
+
+/// The same for an ordinary log. Kafka measures the size after compaction, so that limit would
+/// delete keys here which Kafka keeps.
+fn kept_by_log(settings: &Settings) -> Bounds {
+    let kept = kept(settings);
+    Bounds { bytes: kept.bytes.filter(|_| !settings.compacts()), ..kept }
+}
+
+/// Beyond these bounds, records are compacted. A table's log corresponds to the newest segment,
+/// which Kafka doesn't compact either. Records also have to leave it before they can be deleted.
+fn uncompacted(settings: &Settings) -> Bounds {
     let limit = |name| limit(settings, name);
+    let kept = kept(settings);
     let least_ms = limit(MIN_COMPACTION_LAG_MS);
     let age_ms = limit(SEGMENT_MS).min(limit(MAX_COMPACTION_LAG_MS)).max(least_ms);
-    // A limit on the size could trim younger records.
-    (age_ms, limit(SEGMENT_BYTES).filter(|_| least_ms == Some(0)))
+    let bytes = match least_ms {
+        Some(0) => limit(SEGMENT_BYTES),
+        // Young records may leave only if `retention.bytes` deletes them anyway.
+        _ => kept.bytes.zip(limit(SEGMENT_BYTES)).map(|(kept, segment)| kept + segment),
+    };
+    Bounds { age_ms: age_ms.into_iter().chain(kept.age_ms).min(), bytes }
+}
+
+/// A table that another program created may have readers that rely on its own retention. So only
+/// `min.compaction.lag.ms` changes that, so that nothing younger is trimmed.
+fn with_lag(mut own: RetentionPolicy, settings: &Settings) -> RetentionPolicy {
+    if let Some(least_ms @ 1..) = limit(settings, MIN_COMPACTION_LAG_MS) {
+        let least = Duration::from_millis(least_ms);
+        let limits = &mut own.limits;
+        if limits.on_full == OnFull::TrimOldest && limits.max_bytes.or(limits.max_records).is_some()
+        {
+            let max_age = limits.max_age.or(Some(least));
+            *limits = Retention { max_age, max_bytes: None, max_records: None, ..*limits };
+        }
+        limits.max_age = limits.max_age.map(|age| age.max(least));
+    }
+    own
+}
+
+/// The policy for the topic's tables, unless it only compacts.
+fn cleanup(settings: &Settings) -> Option<Cleanup> {
+    let with = |policy: CleanupPolicy| Cleanup { policy: policy.into(), ..Cleanup::default() };
+    let Bounds { age_ms: max_age_ms, bytes: max_bytes } = kept(settings);
+    match (settings.compacts(), settings.deletes()) {
+        (true, false) => None,
+        (true, true) => {
+            Some(Cleanup { max_age_ms, max_bytes, ..with(CleanupPolicy::CompactAndDelete) })
+        }
+        (false, _) => Some(with(CleanupPolicy::Delete)),
+    }
 }
 
 /// The topic's settings, corrected by what its first log really has: `quorate log retention` changes only that.
 pub(super) fn in_effect(topic: &Topic) -> Settings {
     let mut settings = topic.settings.clone();
+    let retention = topic.log.retention.unwrap_or_default();
+    let mut real = Bounds { age_ms: retention.max_age_ms, bytes: retention.max_bytes };
     if let Some(table) = &topic.log.table {
-        let real = table.limits.and_then(|limits| limits.keep_deletions_ms);
-        if real != limit(&settings, DELETE_RETENTION_MS) {
-            settings.set_limit(DELETE_RETENTION_MS, real);
+        let keep_ms = table.limits.and_then(|limits| limits.keep_deletions_ms);
+        if keep_ms != limit(&settings, DELETE_RETENTION_MS) {
+            settings.set_limit(DELETE_RETENTION_MS, keep_ms);
         }
-        return settings;
+        let Some(has) = Limits::of(&topic.log).cleanup else {
+            // With both policies, the table awaits an upgrade.
+            if !settings.compacts() {
+                settings.set_policy("compact");
+            }
+            return settings;
+        };
+        let compacts = has.policy() == CleanupPolicy::CompactAndDelete;
+        if cleanup(&settings).is_none_or(|wanted| wanted.policy != has.policy) {
+            settings.set_policy(if compacts { "compact,delete" } else { "delete" });
+        }
+        if compacts {
+            real = Bounds { age_ms: has.max_age_ms, bytes: has.max_bytes };
+        }
     }
-    let real = topic.log.retention.unwrap_or_default();
-    let (age_ms, bytes) = kept(&settings);
-    if real.max_age_ms != age_ms {
-        settings.set_limit(RETENTION_MS, real.max_age_ms);
+    let stated = if topic.is_table() { kept(&settings) } else { kept_by_log(&settings) };
+    if real.age_ms != stated.age_ms {
+        settings.set_limit(RETENTION_MS, real.age_ms);
     }
-    if real.max_bytes != bytes {
-        settings.set_limit(RETENTION_BYTES, real.max_bytes);
+    if real.bytes != stated.bytes {
+        settings.set_limit(RETENTION_BYTES, real.bytes);
     }
     settings
 }
@@ -130,9 +216,9 @@ mod tests {
             ("retention.ms=9223372036854775807 retention.bytes=9", false, Some(most), Some(9)),
             (
                 "cleanup.policy=compact,delete retention.ms=5 retention.bytes=9",
-                false,
+                true,
                 Some(5),
-                None,
+                Some(1 << 30),
             ),
             ("cleanup.policy= retention.ms=5 retention.bytes=9", false, None, None),
             (&compact("retention.ms=5"), true, Some(WEEK_MS), Some(1 << 30)),

@@ -8,15 +8,11 @@ use std::ops::Range;
 use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 
 use super::{
-    Topic, TopicError,
+    Topic, TopicError, cleanup,
     definition::{mark, partition_of},
-    limits::Limits,
     log_name,
 };
-use crate::{
-    Attributes, Client, Consistency, Error, ErrorKind, LogInfo, LogOptions, attributes_of,
-    table::TableOptions,
-};
+use crate::{Attributes, Client, Consistency, Error, ErrorKind, LogInfo, attributes_of};
 
 /// Writes in flight for one topic. They share the cluster's syncs.
 pub(super) const CONCURRENCY: usize = 32;
@@ -101,20 +97,7 @@ pub(super) fn create<'a>(
     attributes: &'a Attributes,
 ) -> BoxFuture<'a, Result<LogInfo, Error>> {
     Box::pin(async move {
-        let Limits { retention, table } = Limits::wanted(topic, &topic.log);
-        let created = match table {
-            Some(limits) => {
-                let options =
-                    TableOptions { if_absent: true, retention, limits, ..Default::default() };
-                client.create_table_with_attributes(log, &options, attributes).await
-            }
-            None => {
-                let retention = retention.map(|policy| policy.limits);
-                let options = LogOptions { if_absent: true, retention, ..Default::default() };
-                client.create_log_with_attributes(log, &options, attributes).await
-            }
-        };
-        match created {
+        match cleanup::create(client, topic, log, attributes).await {
             Ok(created) => Ok(created.log),
             // An ordinary log has the table's name.
             Err(error) if error.kind() == ErrorKind::LogExists => {

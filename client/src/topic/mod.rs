@@ -30,6 +30,7 @@
 //! | `missing` | whether a missing partition is lost, or has yet to be created |
 //! | `partitioner`, `keys` | where a key is sent; where its rows are |
 
+mod cleanup;
 mod configure;
 mod create;
 mod definition;

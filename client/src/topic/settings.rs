@@ -205,8 +205,8 @@ impl Settings {
         };
     }
 
-    pub(super) fn set_compact(&mut self) {
-        self.0.insert(POLICY, "compact".to_owned());
+    pub(super) fn set_policy(&mut self, policy: &'static str) {
+        self.0.insert(POLICY, policy.to_owned());
     }
 
     /// Gives a setting its default.

@@ -70,7 +70,10 @@ pub(super) async fn create(
     if retention.is_some() {
         retention::needs_level(context, group, retention).await?;
     }
-    let table = request.table.map(tables::limits_of).transpose()?;
+    let mut table = request.table.map(tables::limits_of).transpose()?;
+    if let Some(cleanup) = table.as_mut().and_then(|limits| limits.cleanup.as_mut()) {
+        cleanup.first_offset = Offset(0);
+    }
     if let Some(limits) = table {
         tables::needs_level(context, group, limits).await?;
     }

@@ -21,6 +21,7 @@ pub mod append_limit;
 pub mod append_stream;
 mod assignments;
 mod attributes;
+mod cleanup;
 pub mod cluster_check;
 pub mod context;
 mod copies;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 use quorate_proto::v1 as wire;
 use quorate_state_machine::{
-    command::{AppendPart, DeleteRows, SetTableLimits},
+    command::{AppendPart, DeleteRows, SetCleanup, SetTableLimits},
     level::FormatLevel,
     limits,
     table::{ANY_ROW, KeyCondition, Limits, Row, Table},
@@ -15,10 +15,11 @@ use quorate_state_machine::{
 use super::{
     access::Caller,
     append::Acknowledge,
+    cleanup,
     context::{Context, Deadline},
     copies,
     errors::ApiError,
-    levels, logs,
+    levels, logs, retention,
 };
 
 /// Checks that the group can have a table with these limits.
@@ -27,7 +28,11 @@ pub(super) async fn needs_level(
     group: GroupId,
     limits: Limits,
 ) -> Result<(), ApiError> {
-    let what = if limits.default_ttl_ms.is_some() { "a time to live" } else { "a table" };
+    let what = match limits {
+        Limits { cleanup: Some(_), .. } => "a cleanup policy",
+        Limits { default_ttl_ms: Some(_), .. } => "a time to live",
+        _ => "a table",
+    };
     levels::needs(context, group, limits.level(), what).await
 }
 
@@ -59,7 +64,8 @@ pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {
     }
     let keep_deletions_ms = wire.keep_deletions_ms.unwrap_or(Limits::default().keep_deletions_ms);
     let default_ttl_ms = wire.default_ttl_ms.filter(|ms| *ms > 0);
-    Ok(Limits { max_bytes: wire.max_bytes, keep_deletions_ms, default_ttl_ms })
+    let cleanup = wire.cleanup.map(cleanup::from_wire).transpose()?;
+    Ok(Limits { max_bytes: wire.max_bytes, keep_deletions_ms, default_ttl_ms, cleanup })
 }
 
 pub(super) fn info(table: &Table) -> wire::TableInfo {
@@ -69,7 +75,7 @@ pub(super) fn info(table: &Table) -> wire::TableInfo {
         max_bytes,
         keep_deletions_ms,
         default_ttl_ms: limits.default_ttl_ms,
-        ..Default::default()
+        cleanup: limits.cleanup.map(cleanup::to_wire),
     });
     wire::TableInfo { keys, bytes, limits, incomplete, keys_with_ttl: table.expiry.keys_with_ttl }
 }
@@ -140,11 +146,24 @@ pub(super) async fn set_limits(
     let (name, group) = context.locate(&request.name)?;
     let limits = request.limits.unwrap_or_default();
     // In this command, 0 differs from none.
-    let limits = Limits { default_ttl_ms: limits.default_ttl_ms, ..limits_of(limits)? };
-    needs_level(context, group, limits).await?;
-    let command =
-        SetTableLimits { name, limits, incarnation: request.incarnation.map(Incarnation) };
-    let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
+    let limits =
+        Limits { default_ttl_ms: limits.default_ttl_ms, cleanup: None, ..limits_of(limits)? };
+    let incarnation = request.incarnation.map(Incarnation);
+    let (outcome, log) = if let Some(change) = request.cleanup {
+        let command = SetCleanup {
+            name,
+            policy: cleanup::from_wire(change.cleanup.unwrap_or_default())?.policy,
+            retention: retention::from_wire(change.retention)?,
+            keep_deletions_ms: limits.keep_deletions_ms,
+            incarnation,
+        };
+        levels::needs(context, group, FormatLevel::SAFEGUARDS, "a cleanup policy").await?;
+        context.execute(group, caller.asks(command), deadline).await?
+    } else {
+        needs_level(context, group, limits).await?;
+        let command = SetTableLimits { name, limits, incarnation };
+        context.execute(group, caller.asks(command), deadline).await?
+    };
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(wire::SetTableLimitsResponse { position, stamp, log: Some(logs::info(group, &log)) })
 }

@@ -48,7 +48,9 @@ use crate::{
     repair::{Repair, findings::Subject},
     replicas::{FIRST, Replica},
     runtime::{self, Consensus, Edge},
-    write::{expiry::Expirer, proposer::Proposer, retention, splits::Finisher},
+    write::{
+        compaction::Compactor, expiry::Expirer, proposer::Proposer, retention, splits::Finisher,
+    },
 };
 
 /// How long a group that stops tries to hand its leadership over.
@@ -341,6 +343,13 @@ impl<L: RaftLog + LogSize> Groups<L> {
             clock.clone(),
             metrics.clone(),
         );
+        let compactor = Compactor {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            disk: context.disk.clone(),
+            clock: clock.clone(),
+        };
         let expirer = Expirer {
             group: group.clone(),
             proposer: proposer.clone(),
@@ -364,6 +373,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
             runtime::spawn(splits.run()),
             runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
             edge.spawn(retention),
+            edge.spawn(compactor.run()),
             edge.spawn(expirer.run()),
             runtime::spawn(levels),
             runtime::spawn(access::copy_to(context.clone(), group.clone(), proposer.clone())),

@@ -188,7 +188,7 @@ impl TailCache {
                         renamed.iter().for_each(|log| inner.changed(*log))
                     }
                     Accepted::Split(share) => divided |= share.phase == Phase::Divided,
-                    Accepted::Trimmed(log, _) => inner.changed(*log),
+                    Accepted::Trimmed(log, _) | Accepted::Compacted(log, _) => inner.changed(*log),
                     Accepted::Retained { incarnation, .. } => inner.changed(*incarnation),
                     Accepted::Deleted(_) if planted::is("delete_forgets_recent") => {}
                     Accepted::Deleted(log) => {

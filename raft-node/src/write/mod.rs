@@ -3,12 +3,14 @@
 //! - `admission`: limits the bytes of commands in flight, and refuses appends while disks are full.
 //! - `proposer`: merges waiting commands into Raft entries.
 //! - `levels`: raises a group's format level once all its members support the new format.
+//! - `compaction`: proposes the steps that build and remove the rows of compacted topics.
 //! - `expiry`: proposes the deletion of rows whose time to live has passed.
 //! - `splits`: deletes the logs that a split has moved to another group.
 //!
 //! Never here: gRPC and files, validation of requests (`api`), and any decision on whether a
 //! command succeeds (the state machine, in apply).
 pub mod admission;
+pub mod compaction;
 pub mod expiry;
 pub mod levels;
 pub mod proposer;

@@ -7,8 +7,13 @@ use quorate_client::Client;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
-    brokers::Brokers, fetch::Fetcher, groups::Groups, produce::Producers, report::Reporter,
-    security::Callers, topics::Topics,
+    brokers::Brokers,
+    fetch::Fetcher,
+    groups::Groups,
+    produce::Producers,
+    report::Reporter,
+    security::Callers,
+    topics::{Topics, Upgrades},
 };
 
 /// Everything that connections share.
@@ -21,6 +26,7 @@ pub(crate) struct Gateway {
     pub callers: Callers,
     pub brokers: Brokers,
     pub topics: Topics,
+    pub upgrades: Upgrades,
     pub producers: Producers,
     pub fetcher: Fetcher,
     pub groups: Groups,

@@ -80,6 +80,7 @@ pub fn run<'a>(
             callers: Callers::new(global),
             brokers,
             topics: Default::default(),
+            upgrades: Default::default(),
             producers: Default::default(),
             fetcher: Default::default(),
             groups: Default::default(),

@@ -8,6 +8,7 @@ use super::session::Session;
 use crate::{
     keys::{self, BATCH, BatchKey},
     record_times,
+    table::compaction,
     types::Offset,
     values::LogMeta,
     view::{View, ViewError},
@@ -155,6 +156,7 @@ impl<V: View> Session<'_, V> {
                 format!("the batch of offset {start} counts more bytes than the log"),
             ));
         }
+        compaction::before_trim(self, log, *start)?;
         record_times::trim(self, log, *start)?;
         let key = |offset| keys::batches_from(log.incarnation, offset);
         match gone {

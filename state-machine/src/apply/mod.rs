@@ -189,7 +189,12 @@ fn fold_command<V>(
             session.fold_name(principal);
             fold_command(session, command::inner(content), Some(command));
         }
-        Some(CommandView::Step { .. } | CommandView::CopyLogs(_) | CommandView::MirrorLogs(_)) => {
+        Some(
+            CommandView::Step { .. }
+            | CommandView::CopyLogs(_)
+            | CommandView::MirrorLogs(_)
+            | CommandView::Compact(_),
+        ) => {
             session.fold(&digest::of_bytes(content).0);
         }
         Some(_) => session.fold(content),

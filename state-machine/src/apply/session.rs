@@ -17,7 +17,7 @@ use crate::{
     mirror::Link,
     planted,
     producers::Head,
-    table::expiry,
+    table::{compaction::schedule, expiry},
     types::{Incarnation, LogIndex, LogName, LogPoint, ProducerId, Term, TimestampMs},
     values::{DigestMark, GroupMeta, LogMeta, MarkedLog},
     view::{View, ViewError, Writes},
@@ -183,9 +183,11 @@ impl<'v, V: View> Session<'v, V> {
         Ok(())
     }
 
-    /// Sets or removes a log's row, and adds that to the digest. It also maintains the list of
-    /// tables that are due for expiry.
-    pub(crate) fn set_log(&mut self, name: &str, meta: Option<LogMeta>) {
+    /// Sets or removes a log's row, and adds that to the digest. It also maintains the lists of
+    /// tables that are due for expiry or compaction.
+    pub(crate) fn set_log(&mut self, name: &str, mut meta: Option<LogMeta>) {
+        let listed = self.logs.get(name).and_then(|slot| schedule::key(slot.value.as_ref()?));
+        schedule::update(self, listed, meta.as_mut());
         if let Some(meta) = &meta {
             assert!(meta.start_offset <= meta.next_offset, "a log starts no later than it ends");
             assert!(meta.trimmed_bytes <= meta.total_bytes, "only appended bytes are trimmed");
@@ -429,10 +431,11 @@ impl<'v, V: View> Session<'v, V> {
 /// The invariants of any change to an existing log.
 fn assert_follows(before: &LogMeta, after: &LogMeta) {
     assert_eq!(before.incarnation, after.incarnation, "a log keeps its incarnation");
-    assert_eq!(
-        before.table.is_some(),
-        after.table.is_some(),
-        "a log is a table for life, or never"
+    let is_fixed =
+        |log: &LogMeta| log.table.as_ref().is_some_and(|table| table.limits.cleanup.is_none());
+    assert!(
+        before.table.is_some() == after.table.is_some() || !is_fixed(before) && !is_fixed(after),
+        "only a cleanup policy changes whether a log is a table"
     );
     assert!(before.next_offset <= after.next_offset, "an offset is never reused");
     assert!(before.start_offset <= after.start_offset, "a trimmed record never returns");

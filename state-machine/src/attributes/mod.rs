@@ -108,7 +108,10 @@ pub(crate) fn key(of: Incarnation) -> Key {
     keys::of_incarnation(ATTRIBUTES, of)
 }
 
-fn load<V: View>(session: &Session<'_, V>, log: &LogMeta) -> Result<Option<Versioned>, ViewError> {
+pub(crate) fn load<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+) -> Result<Option<Versioned>, ViewError> {
     let version = log.attributes_version;
     if version == 0 {
         return Ok(None);

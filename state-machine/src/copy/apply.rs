@@ -20,6 +20,7 @@ use crate::{
     table::{
         Table,
         append::{Changes, last_records},
+        compaction::{self, backlog},
     },
     types::{LogName, Offset, WriterEpoch},
     values::LogMeta,
@@ -184,7 +185,9 @@ pub(crate) fn new_batches<'a>(
             return Err(Refused::Overflow { log: log_name(), what: "an offset or a sequence" });
         }
         let at = (batch.first_offset, batch.header.count);
-        if log.table.is_some() && last_records(&batch.batch(), at).is_err() {
+        // A topic may have got this batch under another policy.
+        let needs_keys = log.table.as_ref().is_some_and(|table| table.limits.cleanup.is_none());
+        if needs_keys && last_records(&batch.batch(), at).is_err() {
             let why = "a record has no key that a table accepts";
             return Err(Refused::BadCopy { log: log_name(), why });
         }
@@ -207,10 +210,9 @@ pub(crate) fn write_batches<V: View>(
         let stored = (&batch.stored, header.fields);
         append::store_batch(session, log, next_offset, timestamp, stored, batch.bytes());
         if log.table.is_some() {
-            let rows = last_records(&batch.batch(), (first_offset, header.count)).ok();
+            let rows = backlog::rows_of(&batch.batch(), first_offset, timestamp);
             // The first batch may begin with trimmed records, whose rows are copied separately.
-            let rows =
-                rows.expect("they were checked").into_values().filter(|row| row.offset >= before);
+            let rows = rows.into_iter().filter(|row| row.offset >= before);
             Changes::of(session, log.incarnation, rows)?.write(session, log, timestamp)?;
         }
         if let Some(producer) = header.producer {
@@ -244,6 +246,7 @@ fn write<V: View>(
         let attributes = copy.begin.as_ref().and_then(|begin| begin.attributes.as_ref());
         attributes::store(session, &mut log, attributes)?;
     }
+    compaction::adopt(session, &mut log)?;
     copy.rows.write(session, &mut log, is_new && copy.rows.reset)?;
     write_batches(session, &mut log, batches, appended)?;
     copy.rows.end(&mut log);

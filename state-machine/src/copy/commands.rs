@@ -30,7 +30,7 @@ const COPY: u8 = 27;
 const COPY_TABLES: u8 = 35;
 /// [`COPY_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
 const COPY_KAFKA: u8 = 41;
-/// [`COPY_KAFKA`], with the default time to live after each table. Its records may have their own.
+/// [`COPY_KAFKA`], with the additional limits after each table. Its records may have their own.
 const COPY_EXPIRING: u8 = 55;
 
 /// Builds that know only the command's kind can't decode such a form, so no build may.
@@ -269,7 +269,7 @@ impl LogCopy {
             Versioned::encode(self.attributes(), out);
         }
         if level >= FormatLevel::SAFEGUARDS {
-            self.table().iter().for_each(|limits| limits.encode_ttl(out));
+            self.table().iter().for_each(|limits| limits.encode_additions(out));
         }
     }
 
@@ -286,7 +286,7 @@ impl LogCopy {
             if kind == COPY { (None, Rows::default()) } else { Rows::read(entry, input)? };
         let attributes = if kind >= COPY_KAFKA { Versioned::read(input)? } else { None };
         if let Some(limits) = table.as_mut().filter(|_| kind == COPY_EXPIRING) {
-            limits.read_ttl(input)?;
+            limits.read_additions(input)?;
         }
         if let Some(begin) = &mut begin {
             (begin.table, begin.attributes) = (table, attributes);

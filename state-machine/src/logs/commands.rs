@@ -17,7 +17,7 @@ use crate::{
     outcome::{LogDescription, Refused},
     planted,
     retention::{self, Retention},
-    table::{Limits, Table},
+    table::{Limits, Table, compaction},
     types::{Incarnation, LogName, Offset, ReadLevel, WriterEpoch},
     values::LogMeta,
     view::View,
@@ -36,7 +36,7 @@ const CREATE_QUEUE: u8 = 24;
 const CREATE_TABLE: u8 = 37;
 /// [`CREATE`], followed by optional retention, optional limits of a table, and attributes.
 const CREATE_WITH_ATTRIBUTES: u8 = 38;
-/// [`CREATE_TABLE`], followed by the default time to live and optional attributes.
+/// [`CREATE_TABLE`], followed by the additional limits and optional attributes.
 const CREATE_EXPIRING: u8 = 53;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
@@ -77,7 +77,7 @@ impl Replicated for CreateLog {
     ];
 
     fn encode(&self, out: &mut impl Output) {
-        let expiring = self.table.filter(|limits| limits.default_ttl_ms.is_some());
+        let expiring = self.table.filter(|limits| limits.level() == FormatLevel::SAFEGUARDS);
         out.push(match self.retention {
             _ if expiring.is_some() => CREATE_EXPIRING,
             _ if self.attributes.is_some() => CREATE_WITH_ATTRIBUTES,
@@ -95,7 +95,7 @@ impl Replicated for CreateLog {
         if let Some(limits) = expiring {
             put_retention(out, self.retention);
             limits.encode(out);
-            limits.encode_ttl(out);
+            limits.encode_additions(out);
             out.push(u8::from(self.attributes.is_some()));
             self.attributes.iter().for_each(|attributes| attributes.encode(out));
         } else if let Some(attributes) = &self.attributes {
@@ -136,7 +136,7 @@ impl Replicated for CreateLog {
         };
         let mut table = is_table.then(|| Limits::read(input)).transpose()?;
         if let Some(limits) = table.as_mut().filter(|_| kind == CREATE_EXPIRING) {
-            limits.read_ttl(input)?;
+            limits.read_additions(input)?;
             has_attributes = input.flag()?;
         }
         let attributes = has_attributes.then(|| Attributes::read(input)).transpose()?;
@@ -177,6 +177,7 @@ impl Replicated for CreateLog {
         let mut log = LogMeta::new(incarnation, session.now());
         log.read_level = self.read_level;
         log.table = self.table.map(|limits| Table::new(limits, Offset(0)));
+        compaction::adopt_with(session, &mut log, self.attributes.as_ref());
         log.mirroring = mirror::of_new_log(session, name, incarnation)?;
         if session.has(FormatLevel::CURSORS) {
             log.owner = context.principal.and_then(|owner| PrincipalName::new(owner).ok());
@@ -279,6 +280,16 @@ impl Replicated for TrimLog {
                 next_offset: log.next_offset,
             };
             return Ok(Done::refused(Some(&log), refused));
+        }
+        match log.table.as_deref_mut() {
+            Some(table) if table.deletes() => {
+                table.delete_before(before);
+                session.set_log(name, Some(log.clone()));
+            }
+            Some(table) if table.lacks_rows_before(before) => {
+                return Ok(Done::refused(Some(&log), Refused::RowsNotReady(self.name.clone())));
+            }
+            _ => {}
         }
         if session.has(FormatLevel::COPIES) && before > log.trimmed_on_request {
             log.trimmed_on_request = before;

@@ -31,7 +31,7 @@ const MIRROR: u8 = 31;
 const MIRROR_TABLES: u8 = 36;
 /// [`MIRROR_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
 const MIRROR_KAFKA: u8 = 43;
-/// [`MIRROR_KAFKA`], with the default time to live after each table. Its records may have their own.
+/// [`MIRROR_KAFKA`], with the additional limits after each table. Its records may have their own.
 const MIRROR_EXPIRING: u8 = 56;
 
 /// Changes the group's part of a link. Each change may be repeated.
@@ -288,7 +288,7 @@ impl LogUpdate {
             Versioned::encode(self.attributes(), out);
         }
         if level >= FormatLevel::SAFEGUARDS {
-            self.table().iter().for_each(|limits| limits.encode_ttl(out));
+            self.table().iter().for_each(|limits| limits.encode_additions(out));
         }
     }
 
@@ -321,7 +321,7 @@ impl LogUpdate {
         if kind == MIRROR_EXPIRING
             && let Some(SourceLog { table: Some(limits), .. }) = &mut this.source
         {
-            limits.read_ttl(input)?;
+            limits.read_additions(input)?;
         }
         let highest = match kind {
             MIRROR_EXPIRING => FormatLevel::SAFEGUARDS,

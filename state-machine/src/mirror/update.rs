@@ -19,7 +19,10 @@ use crate::{
     logs,
     outcome::{Mirrored, Refused},
     retention::Retained,
-    table::Table,
+    table::{
+        Table,
+        compaction::{self, backlog},
+    },
     topic,
     types::{Incarnation, LogIndex},
     values::LogMeta,
@@ -138,6 +141,10 @@ fn check<'a, V: View>(
     };
     // The log as it will be after its trim.
     let mut log = kept.clone().unwrap_or_else(|| empty(Incarnation(0), source));
+    let own = log.table.as_ref().map(|table| table.limits);
+    if own.into_iter().chain(source.table).any(|limits| limits.cleanup.is_some()) {
+        log.table = source.table.map(|limits| Table::new(limits, source.start));
+    }
     if log.table.is_some() != source.table.is_some() {
         return invalid("only one of it and its source is a table");
     }
@@ -186,18 +193,25 @@ fn write<V: View>(
     if source.start > log.start_offset || source.incarnation != log.shown() {
         done.changed.push(log.incarnation);
     }
+    compaction::adopt_with(
+        session,
+        &mut log,
+        source.attributes.as_ref().map(|all| &all.attributes),
+    );
+    backlog::follow_source(session, &mut log, source.table, source.start);
+    let skips = source.start > log.next_offset;
     if source.start > log.start_offset {
-        let trim = session.trim_to(name, &log, source.start.min(log.next_offset))?;
+        let start = match skips || update.rows.reset {
+            true => source.start.min(log.next_offset),
+            false => backlog::allowed_start(&log, source.start),
+        };
+        let trim = session.trim_to(name, &log, start)?;
         session.remove_batches(name, &mut log, &trim)?;
     }
-    let skips = source.start > log.next_offset;
     if skips {
         link.skipped_records =
             link.skipped_records.saturating_add(source.start.0 - log.next_offset.0);
         (log.start_offset, log.next_offset) = (source.start, source.start);
-    }
-    if let Some((table, limits)) = log.table.as_mut().zip(source.table) {
-        table.set_limits(limits);
     }
     update.rows.write(session, &mut log, skips || update.rows.reset)?;
     copy::apply::write_batches(session, &mut log, batches, &mut done.batches)?;

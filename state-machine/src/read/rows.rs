@@ -9,13 +9,16 @@ use crate::{
     codec::Input,
     keys::{self, Key, ROW},
     outcome::LogDescription,
-    table::{Row, Table, row::Listing},
+    table::{
+        Row, Table,
+        compaction::{
+            page::{Page, ROW_BYTES, Size},
+            replaced::Replaced,
+        },
+    },
     types::{Incarnation, Offset},
     view::{View, ViewError},
 };
-
-/// What a row counts for in a page, in addition to its record. This also bounds the work for rows that are passed over.
-const ROW_BYTES: usize = 32;
 
 /// Rows in the order of their keys.
 #[derive(Debug, Default)]
@@ -30,6 +33,8 @@ pub struct RowPage {
 #[derive(Debug, Default)]
 pub struct RowCheck {
     next: Vec<u8>,
+    /// Set once the current rows are checked.
+    next_replaced: Option<Offset>,
     rows: u64,
     digest: u128,
 }
@@ -112,28 +117,22 @@ impl<V: View> Reader<V> {
         Ok(page)
     }
 
-    /// The same in the order of offsets. Empty only if the range has none.
+    /// The same in the order of offsets. Empty only if the range has none. Below the log's start, a
+    /// topic also has the replaced rows whose successors are still in the log.
     pub fn rows_by_offset(
         &self,
         log: &LogDescription,
         (from, to): (Offset, Offset),
         (max_rows, max_bytes): (usize, usize),
     ) -> Result<Vec<Row>, ViewError> {
-        let [from, to] = [from, to].map(|offset| keys::row_by_offset(log.incarnation, offset));
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        // Listings are much smaller than large rows, so most of a full page might not be used.
-        for (key, listing) in self.page(&from, &to, (max_rows, max_bytes / 16))?.0 {
-            let offset = keys::parse_row_by_offset(&key).map_err(|why| damaged(log, why.0))?;
-            let listing = Listing::decode(&listing).map_err(|why| damaged(log, why.0))?;
-            let row = self.row(log, listing.key)?.filter(|row| row.offset == offset);
-            let row = row.ok_or_else(|| damaged(log, format!("row {offset} is missing")))?;
-            bytes += row.record.len() + ROW_BYTES;
-            rows.push(row);
-            if bytes >= max_bytes {
-                break;
-            }
+        let Some(table) = &log.table else { return Ok(Vec::new()) };
+        let from = from.max(table.first_offset());
+        let size = Size { rows: max_rows, bytes: max_bytes };
+        let mut page = Page::current(&self.view, log.incarnation, from..to, size)?;
+        if table.is_topic() {
+            page = page.with_replaced(&self.view, log.incarnation, from..log.start_offset, size)?;
         }
-        Ok(rows)
+        Ok(page.rows)
     }
 
     /// One step of reading all rows of a table, and comparing them with its digest. Returns whether more steps follow.
@@ -146,6 +145,9 @@ impl<V: View> Reader<V> {
         check: &mut RowCheck,
     ) -> Result<bool, ViewError> {
         let Some(table) = &log.table else { return Ok(false) };
+        if let Some(from) = check.next_replaced {
+            return self.check_replaced(log, from, check);
+        }
         let page = self.rows(log, (&check.next, None), (usize::MAX, 1 << 20))?;
         for row in &page.rows {
             let listing = self.view.get(&keys::row_by_offset(log.incarnation, row.offset))?;
@@ -157,10 +159,46 @@ impl<V: View> Reader<V> {
         let expected = (table.keys.saturating_add(table.deletions), table.digest);
         match page.next {
             Some(next) => check.next = next,
-            None if (check.rows, check.digest) == expected => return Ok(false),
+            None if (check.rows, check.digest) == expected => {
+                *check = RowCheck { next_replaced: Some(Offset(0)), ..RowCheck::default() };
+                return Ok(table.is_topic());
+            }
             None => return Err(damaged(log, "they don't have the table's digest")),
         }
         Ok(true)
+    }
+
+    /// The same for the replaced rows of a topic.
+    fn check_replaced(
+        &self,
+        log: &LogDescription,
+        from: Offset,
+        check: &mut RowCheck,
+    ) -> Result<bool, ViewError> {
+        let of = log.incarnation;
+        let end = keys::after_incarnation(keys::REPLACED_ROW, of);
+        let (found, has_more) =
+            self.page(&keys::replaced_row(of, from), &end, (usize::MAX, 1 << 20))?;
+        for (key, stored) in found {
+            let replaced = Replaced::decode(&stored).map_err(|why| damaged(log, why.0))?;
+            let offset = replaced.row.offset;
+            let listing = self.view.get(&keys::successor(of, replaced.successor, offset))?;
+            if key != keys::replaced_row(of, offset) || listing.is_none() {
+                return Err(damaged(
+                    log,
+                    format!("replaced row {offset} is misplaced or not listed"),
+                ));
+            }
+            check.rows += 1;
+            check.digest = check.digest.wrapping_add(replaced.hash());
+            check.next_replaced = Some(Offset(offset.0.saturating_add(1)));
+        }
+        let state = log.table.as_ref().and_then(|table| table.compaction.as_ref());
+        let expected = state.map_or((0, 0), |state| (state.replaced, state.replaced_digest));
+        match has_more || (check.rows, check.digest) == expected {
+            true => Ok(has_more),
+            false => Err(damaged(log, "the replaced ones don't have their digest")),
+        }
     }
 
     /// Stored keys and values, and whether a limit has ended the page.

@@ -14,6 +14,7 @@ use crate::{
     logs,
     outcome::{Accepted, LogDescription},
     planted,
+    table::compaction::{self, backlog},
     types::{Incarnation, LogName, TimestampMs},
     view::View,
 };
@@ -23,7 +24,7 @@ pub(crate) const RETAIN: u8 = 14;
 /// [`SET_RETENTION`], with retention that trims acknowledged records.
 const SET_QUEUE_RETENTION: u8 = 25;
 
-/// Time until the next check of a log whose records a cursor holds.
+/// Time until the next check of a log whose records a cursor or a backlog holds.
 const HELD_MS: u64 = 10_000;
 
 /// Sets a log's retention.
@@ -138,7 +139,13 @@ impl Replicated for Retain {
             let delete = DeleteLog { name: self.name.clone(), incarnation: Some(shown) };
             return Ok(delete.apply(session, context)?.map(DeleteLog::accepted));
         }
-        let (trim, held) = decide(session, name, &log, &retained.retention, now)?;
+        compaction::adopt(session, &mut log)?;
+        let (mut trim, mut held) = decide(session, name, &log, &retained.retention, now)?;
+        let allowed = backlog::allowed_start(&log, trim.start);
+        if allowed < trim.start {
+            trim = session.trim_to(name, &log, allowed)?;
+            held = true;
+        }
         let (old_start, old_bytes) = (log.start_offset, log.stored_bytes());
         session.remove_batches(name, &mut log, &trim)?;
         schedule(session, &mut log, trim.first.as_ref());

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
-    keys::{BATCH, DUE, Key, ROW, ROW_BY_DEADLINE, ROW_BY_OFFSET, ROWS_DUE},
+    keys::{BATCH, COMPACTION_DUE, DUE, Key, ROW, ROWS_DUE, SUCCESSOR},
     view::{View, ViewError, Write, Writes},
 };
 
@@ -18,7 +18,7 @@ const MAX_ROW_BYTES: usize = 1024;
 
 /// Apply never reads batches or due logs by key. The rows of users' tables would displace all others.
 fn is_kept(key: &[u8]) -> bool {
-    !matches!(key.first(), Some(&(BATCH | DUE | ROW | ROW_BY_OFFSET | ROW_BY_DEADLINE | ROWS_DUE)))
+    !matches!(key.first(), Some(&(BATCH | DUE | ROW..=SUCCESSOR | COMPACTION_DUE | ROWS_DUE)))
 }
 
 /// Each row here equals the one in the store; `None` if there is none. The store maintains this by passing every write to [`Self::follow`].

@@ -281,7 +281,7 @@ impl Store {
                 self.deleted.lock().add_batch(batch);
                 self.segments.lock().trimmed = true;
             } else if let Write::Delete(key) = write
-                && key.first() == Some(&keys::ROW_BY_OFFSET)
+                && matches!(key.first(), Some(&(keys::ROW_BY_OFFSET | keys::REPLACED_ROW)))
             {
                 self.replaced_rows.add();
             }

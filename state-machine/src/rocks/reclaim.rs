@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    keys::{self, BATCH, BatchKey, Key, ROW, ROW_BY_DEADLINE, ROW_BY_OFFSET},
+    keys::{self, BATCH, BatchKey, Key, OF_TABLE, ROW, SUCCESSOR},
     types::{Incarnation, Offset},
     values::LogMeta,
     view::{View, ViewError},
@@ -55,7 +55,7 @@ pub(super) fn unused(view: &impl View) -> Result<Vec<(Key, Key)>, ViewError> {
         from = keys::after_incarnation(BATCH, log);
     }
     ranges.push((from, Key::from_slice(&[BATCH + 1])));
-    for table in [ROW, ROW_BY_OFFSET, ROW_BY_DEADLINE] {
+    for table in OF_TABLE {
         let mut from = Key::from_slice(&[table]);
         for &(log, ..) in logs.iter().filter(|(.., is_table)| *is_table) {
             ranges.push((from, keys::of_incarnation(table, log)));
@@ -84,9 +84,7 @@ impl Ranges {
     /// Remembers a deleted range, merged with those that it touches. Ignores all but batches and
     /// tables' rows: the rest is small.
     pub(super) fn add(&mut self, from: &Key, to: &Key) {
-        if !matches!(from.first(), Some(&(BATCH | ROW | ROW_BY_OFFSET | ROW_BY_DEADLINE)))
-            || from >= to
-        {
+        if !matches!(from.first(), Some(&(BATCH | ROW..=SUCCESSOR))) || from >= to {
             return;
         }
         let (mut from, mut to) = (from.clone(), to.clone());

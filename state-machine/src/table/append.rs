@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Row, Table, store};
+use super::{Row, Table, compaction, store};
 use crate::{
     apply::Session,
     batch,
@@ -132,16 +132,26 @@ impl Changes {
         log: &mut LogMeta,
         timestamp: TimestampMs,
     ) -> Result<(), ViewError> {
+        compaction::adopt(session, log)?;
         let (of, changed) = (log.incarnation, self.0.len());
         let Some(table) = log.table.as_deref_mut() else {
             assert_eq!(changed, 0, "only a table has rows");
             return Ok(());
         };
-        for (old, new) in self.0 {
+        if !table.compacts() {
+            table.extend_backlog(log.next_offset);
+            return Ok(());
+        }
+        // A restore can bring back records that the table has deleted.
+        let first_offset = table.first_offset();
+        for (old, new) in self.0.into_iter().filter(|(_, new)| new.offset >= first_offset) {
             assert!(new.offset < log.next_offset, "a row's record is in its log");
             store::replace(session, (of, table), old.as_ref(), Some(&Row { timestamp, ..new }))?;
         }
-        store::forget_deletions(session, (of, table), changed)
+        if table.compaction.is_none() {
+            store::forget_deletions(session, (of, table), changed)?;
+        }
+        Ok(())
     }
 }
 
@@ -155,7 +165,9 @@ pub(crate) fn only_removes_rows<V: View>(
     /// What each removed row allows for headers, and for deletions of keys that have no row.
     const SLACK_BYTES: u64 = 4096;
     let batch = part.batch();
-    let Some(table) = log.table.as_ref().filter(|_| batch::only_deletes(&batch)) else {
+    let Some(table) =
+        log.table.as_ref().filter(|table| table.compacts() && batch::only_deletes(&batch))
+    else {
         return Ok(false);
     };
     let Ok(rows) = last_records(&batch, (log.next_offset, part.header.count)) else {
@@ -172,7 +184,13 @@ pub(crate) fn check<V: View>(
     part: &PartView<'_>,
 ) -> Result<Result<Changes, Refused>, ViewError> {
     let name = || owned(part.log);
-    let Some(table) = &log.table else {
+    if let Some((table, conditions)) = log.table.as_ref().zip(part.keys.as_ref())
+        && (!conditions.is_empty() || !table.compacts())
+        && let Some(refused) = table.refuses_keys(part.log)
+    {
+        return Ok(Err(refused));
+    }
+    let Some(table) = log.table.as_ref().filter(|table| table.compacts()) else {
         if part.header.fields.has_ttl {
             return Ok(Err(Refused::TtlWithoutTable(name())));
         }
@@ -202,8 +220,10 @@ pub(crate) fn check<V: View>(
         }
     };
     let (keys, bytes) = changes.totals(table);
+    // Retention bounds a topic that deletes, as it bounds a log.
+    let max_keys = if table.deletes() { u64::MAX } else { MAX_TABLE_KEYS };
     let limits = [
-        ("table_keys", table.keys, keys, MAX_TABLE_KEYS),
+        ("table_keys", table.keys, keys, max_keys),
         ("max_table_bytes", table.bytes, bytes, table.limits.max_bytes.unwrap_or(u64::MAX)),
     ];
     Ok(match limits.into_iter().find(|(_, before, after, max)| after > before && after > max) {

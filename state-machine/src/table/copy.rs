@@ -6,9 +6,9 @@ use super::{Limits, Row, Table, store};
 use crate::{
     apply::Session,
     batch::RecordView,
-    codec::{Input, Malformed, Output, list, put_sized, put_varint, sized},
+    codec::{Input, Malformed, Output},
     level::FormatLevel,
-    types::{Offset, TimestampMs},
+    limits::MAX_TABLE_KEY_BYTES,
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -30,12 +30,7 @@ impl Rows {
             out.push(u8::from(flag));
         }
         table.iter().for_each(|limits| limits.encode(out));
-        put_varint(out, self.rows.len() as u64);
-        for row in &self.rows {
-            put_varint(out, row.offset.0);
-            put_varint(out, row.timestamp.0);
-            put_sized(out, &row.record);
-        }
+        Row::put_all(out, &self.rows);
     }
 
     pub(crate) fn read(
@@ -44,15 +39,16 @@ impl Rows {
     ) -> Result<(Option<Limits>, Self), Malformed> {
         let (is_table, reset, complete) = (input.flag()?, input.flag()?, input.flag()?);
         let table = is_table.then(|| Limits::read(input)).transpose()?;
-        let rows = list(input, |input| {
-            let (offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
-            Row::new(offset, timestamp, entry.slice_ref(sized(input)?))
-        })?;
+        let rows = Row::read_all(entry, input)?;
         Ok((table, Self { reset, rows, complete }))
     }
 
     /// The lowest level of a group that may take these steps.
     pub(crate) fn level(&self) -> FormatLevel {
+        // Such a key was appended before its log became a table.
+        if self.rows.iter().any(|row| row.key.len() > MAX_TABLE_KEY_BYTES) {
+            return FormatLevel::SAFEGUARDS;
+        }
         let least = if *self == Self::default() { FormatLevel::FIRST } else { FormatLevel::TABLES };
         let records = self.rows.iter().map(|row| RecordView::of(&row.record));
         records.map(|record| record.expect("a row is a record").level()).fold(least, Ord::max)
@@ -80,16 +76,23 @@ impl Rows {
     ) -> Result<(), ViewError> {
         let of = log.incarnation;
         let Some(table) = log.table.as_deref_mut() else { return Ok(()) };
+        let first_offset = table.first_offset();
         if reset {
-            if table.keys + table.deletions > 0 {
+            if table.keys + table.deletions > 0
+                || table.compaction.as_ref().is_some_and(|state| state.replaced > 0)
+            {
                 store::clear(session, of);
             }
-            *table = Table { limits: table.limits, incomplete: true, ..Table::default() };
+            let records = log.start_offset..log.next_offset;
+            let compaction =
+                table.compaction.as_ref().map(|state| state.reset(records, first_offset));
+            *table =
+                Table { limits: table.limits, incomplete: true, compaction, ..Table::default() };
         }
         if !table.incomplete {
             return Ok(());
         }
-        for new in &self.rows {
+        for new in self.rows.iter().filter(|row| row.offset >= first_offset) {
             let old = store::row(session, of, &new.key)?;
             let is_later = old.as_ref().is_none_or(|old| old.offset < new.offset);
             if is_later && !store::has_offset(session, of, new.offset)? {

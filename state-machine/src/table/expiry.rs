@@ -70,7 +70,7 @@ impl Expiry {
 /// The log's entry in the list of tables that are due. A copy has none, because only its source may
 /// append to it.
 pub(crate) fn due_key(log: &LogMeta) -> Option<Key> {
-    let due = log.table.as_ref()?.expiry.due()?;
+    let due = log.table.as_ref().filter(|table| table.is_current())?.expiry.due()?;
     let is_copy = log.copying.is_some() || log.mirroring.copy.is_some();
     (!is_copy).then(|| keys::rows_due(due, log.incarnation))
 }

@@ -3,22 +3,26 @@
 //! The rows are the fold of all records that the log ever had, so they outlive trims. A deletion is a row too, until it
 //! is forgotten. A second keyspace lists the rows by offset.
 //!
-//! - `row`: a row and its stored form; `store`: changing rows during apply.
+//! - `row`: a row and its stored form; `pending`, `store`: reading and changing rows during apply.
 //! - `append`: what an append requires of a table, and does to it.
 //! - `copy`: rows of a copy that don't follow from its batches.
 //! - `expiry`: which rows have expired; `removal`: deleting rows in bounded steps.
+//! - `compaction`: what readers by offset find below the log's start, and the policies of topics.
 //! - `commands`: changing the limits, expiry, and deletion by prefix.
 
 pub(crate) mod append;
 pub(crate) mod commands;
+pub(crate) mod compaction;
 pub(crate) mod copy;
 pub(crate) mod expiry;
+mod pending;
 mod removal;
 pub(crate) mod row;
 pub(crate) mod store;
 
 pub use self::{
     append::{ANY_ROW, KeyCondition},
+    compaction::{Cleanup, Policy},
     copy::Rows,
     expiry::Expiry,
     row::Row,
@@ -34,15 +38,22 @@ use crate::{
 pub struct Limits {
     /// [`Table::bytes`] doesn't grow past this.
     pub max_bytes: Option<u64>,
-    /// Deletions are remembered for at least this long.
+    /// Deletions are remembered for this long after they have left the log.
     pub keep_deletions_ms: u64,
     /// Rows without a time to live of their own expire at this age. A table never has 0.
     pub default_ttl_ms: Option<u64>,
+    /// `None` acts like [`Policy::Compact`].
+    pub cleanup: Option<Cleanup>,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { max_bytes: None, keep_deletions_ms: 24 * 60 * 60 * 1000, default_ttl_ms: None }
+        Self {
+            max_bytes: None,
+            keep_deletions_ms: 24 * 60 * 60 * 1000,
+            default_ttl_ms: None,
+            cleanup: None,
+        }
     }
 }
 
@@ -57,22 +68,29 @@ impl Limits {
             max_bytes: input.option()?,
             keep_deletions_ms: input.varint()?,
             default_ttl_ms: None,
+            cleanup: None,
         })
     }
 
     /// The lowest level of a group that may have these limits.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        if self.default_ttl_ms.is_some() { FormatLevel::SAFEGUARDS } else { FormatLevel::TABLES }
+        if self.default_ttl_ms.is_some() || self.cleanup.is_some() {
+            FormatLevel::SAFEGUARDS
+        } else {
+            FormatLevel::TABLES
+        }
     }
 
     /// Writes what [`FormatLevel::SAFEGUARDS`] adds to [`Self::encode`].
-    pub(crate) fn encode_ttl(&self, out: &mut impl Output) {
+    pub(crate) fn encode_additions(&self, out: &mut impl Output) {
         put_varint(out, self.default_ttl_ms.unwrap_or(0));
+        Cleanup::encode(self.cleanup, out);
     }
 
-    pub(crate) fn read_ttl(&mut self, input: &mut Input<'_>) -> Result<(), Malformed> {
+    pub(crate) fn read_additions(&mut self, input: &mut Input<'_>) -> Result<(), Malformed> {
         self.default_ttl_ms = Some(input.varint()?).filter(|ms| *ms > 0);
+        self.cleanup = Cleanup::read(input)?;
         Ok(())
     }
 }
@@ -88,6 +106,8 @@ pub struct Table {
     /// It is a copy that still lacks rows.
     pub incomplete: bool,
     pub expiry: Expiry,
+    /// `None` until the table first changes at [`FormatLevel::SAFEGUARDS`].
+    pub(crate) compaction: Option<compaction::Compaction>,
     /// Deletions that are remembered.
     pub(crate) deletions: u64,
     /// No remembered deletion is earlier than this.
@@ -102,17 +122,20 @@ impl Table {
         Box::new(Self { limits, incomplete: start.0 > 0, ..Self::default() })
     }
 
-    /// Replaces the limits. Another default time to live applies to the existing rows too.
+    /// Replaces the limits, except the cleanup policy. Another default time to live applies to the
+    /// existing rows too.
     pub(crate) fn set_limits(&mut self, limits: Limits) {
         if limits.default_ttl_ms != self.limits.default_ttl_ms {
             self.expiry.restart_sweep(limits.default_ttl_ms.is_some() && self.keys > 0);
         }
-        self.limits = limits;
+        self.limits = Limits { cleanup: self.limits.cleanup, ..limits };
     }
 
-    /// Whether its stored form includes expiry.
-    pub(crate) fn has_expiry(&self) -> bool {
-        self.limits.default_ttl_ms.is_some() || self.expiry != Expiry::default()
+    /// Whether its stored form includes expiry and compaction.
+    pub(crate) fn has_additions(&self) -> bool {
+        self.limits.level() == FormatLevel::SAFEGUARDS
+            || self.compaction.is_some()
+            || self.expiry != Expiry::default()
     }
 
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
@@ -123,13 +146,15 @@ impl Table {
         }
         out.push(u8::from(self.incomplete));
         out.extend_from_slice(&self.digest.to_le_bytes());
-        if self.has_expiry() {
-            self.limits.encode_ttl(out);
+        if self.has_additions() {
+            self.limits.encode_additions(out);
             self.expiry.encode_to(out);
+            out.push(u8::from(self.compaction.is_some()));
+            self.compaction.iter().for_each(|state| state.encode_to(out));
         }
     }
 
-    pub(crate) fn read(input: &mut Input<'_>, has_expiry: bool) -> Result<Self, Malformed> {
+    pub(crate) fn read(input: &mut Input<'_>, has_additions: bool) -> Result<Self, Malformed> {
         let mut this = Self {
             limits: Limits::read(input)?,
             keys: input.varint()?,
@@ -139,10 +164,16 @@ impl Table {
             incomplete: input.flag()?,
             digest: u128::from_le_bytes(input.array()?),
             expiry: Expiry::default(),
+            compaction: None,
         };
-        if has_expiry {
-            this.limits.read_ttl(input)?;
+        if has_additions {
+            this.limits.read_additions(input)?;
             this.expiry = Expiry::read(input)?;
+            this.compaction =
+                input.flag()?.then(|| compaction::Compaction::read(input)).transpose()?;
+            if this.limits.cleanup.is_some() && this.compaction.is_none() {
+                return Err(Malformed("a cleanup policy without the state of its compaction"));
+            }
         }
         Ok(this)
     }

@@ -41,8 +41,9 @@ pub(super) struct Removal {
 
 /// Why a writable log can't take a step.
 pub(super) fn obstacle(name: &str, log: &LogMeta) -> Option<Refused> {
-    if log.table.is_none() {
-        return Some(Refused::NoTable(owned(name)));
+    let Some(table) = &log.table else { return Some(Refused::NoTable(owned(name))) };
+    if !table.is_current() {
+        return table.refuses_keys(name);
     }
     let overflows = log.next_offset.0.max(log.total_bytes) > u64::MAX - MAX_STEP_BYTES as u64;
     overflows.then(|| Refused::Overflow { log: owned(name), what: "the next offset or the size" })

@@ -10,8 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     batch::RecordView,
-    codec::{Input, Malformed, put_varint},
-    limits::MAX_TABLE_KEY_BYTES,
+    codec::{Input, Malformed, Output, list, put_sized, put_varint, sized},
     types::{Offset, TimestampMs},
 };
 
@@ -34,11 +33,10 @@ impl Row {
     /// Reads the key from a serialized record.
     ///
     /// # Errors
-    /// [`Malformed`] if it is no record, or has no key that a table accepts.
+    /// [`Malformed`] if it is no record, or has no key.
     pub fn new(offset: Offset, timestamp: TimestampMs, record: Bytes) -> Result<Self, Malformed> {
         let view = RecordView::of(&record).map_err(|_| Malformed("a row that is no record"))?;
-        let key = view.key.filter(|key| key.len() <= MAX_TABLE_KEY_BYTES);
-        let key = record.slice_ref(key.ok_or(Malformed("a row without a valid key"))?);
+        let key = record.slice_ref(view.key.ok_or(Malformed("a row without a valid key"))?);
         Ok(Self { offset, timestamp, key, deleted: view.deleted, ttl_ms: view.ttl_ms, record })
     }
 
@@ -56,6 +54,25 @@ impl Row {
         input.version(FORMAT)?;
         let (offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
         Self::new(offset, timestamp, stored.slice_ref(input.0))
+    }
+
+    /// Writes rows into a command.
+    pub(crate) fn put_all(out: &mut impl Output, rows: &[Self]) {
+        put_varint(out, rows.len() as u64);
+        for row in rows {
+            put_varint(out, row.offset.0);
+            put_varint(out, row.timestamp.0);
+            put_sized(out, &row.record);
+        }
+    }
+
+    /// Reads them as slices of `entry`.
+    pub(crate) fn read_all(entry: &Bytes, input: &mut Input<'_>) -> Result<Vec<Self>, Malformed> {
+        list(input, |input| {
+            let offset = Offset(input.varint()?);
+            let timestamp = TimestampMs(input.varint()?);
+            Self::new(offset, timestamp, entry.slice_ref(sized(input)?))
+        })
     }
 
     /// What it adds to its table's digest.

@@ -1,35 +1,20 @@
 //! Changes rows during apply. Every change goes through [`replace`], which keeps all keyspaces and the totals equal.
 
-use std::{
-    collections::BTreeMap,
-    ops::{
-        ControlFlow::{Break, Continue},
-        Range,
-    },
+use std::ops::{
+    ControlFlow::{Break, Continue},
+    Range,
 };
 
 use bytes::Bytes;
 
-use super::{Row, Table, expiry, row::Listing};
+use super::{Row, Table, compaction::replaced, expiry, pending::Pending, row::Listing};
 use crate::{
     apply::Session,
-    keys::{self, Key, ROW, ROW_BY_DEADLINE, ROW_BY_OFFSET},
+    keys::{self, Key, OF_TABLE, ROW_BY_OFFSET},
     limits::TABLE_SWEEP,
     types::{Incarnation, Offset},
     view::{View, ViewError},
 };
-
-/// The view still shows the rows that this session has cleared.
-fn stored<V: View>(
-    session: &Session<'_, V>,
-    of: Incarnation,
-    key: &Key,
-) -> Result<Option<Bytes>, ViewError> {
-    match session.cleared_tables.contains(&of) {
-        true => Ok(session.rows.get(key).cloned().flatten()),
-        false => session.row(key),
-    }
-}
 
 /// The row of a key, which may be a deletion.
 pub(super) fn row<V: View>(
@@ -37,7 +22,7 @@ pub(super) fn row<V: View>(
     of: Incarnation,
     key: &[u8],
 ) -> Result<Option<Row>, ViewError> {
-    let stored = stored(session, of, &keys::row(of, key))?;
+    let stored = Pending::new(session, of).get(&keys::row(of, key))?;
     stored.as_ref().map(Row::decode).transpose().map_err(ViewError::damaged("a table's row"))
 }
 
@@ -47,7 +32,7 @@ pub(super) fn row_at<V: View>(
     of: Incarnation,
     offset: Offset,
 ) -> Result<Option<Row>, ViewError> {
-    let Some(listing) = stored(session, of, &keys::row_by_offset(of, offset))? else {
+    let Some(listing) = Pending::new(session, of).get(&keys::row_by_offset(of, offset))? else {
         return Ok(None);
     };
     let listing =
@@ -71,7 +56,7 @@ pub(super) fn has_offset<V: View>(
     of: Incarnation,
     offset: Offset,
 ) -> Result<bool, ViewError> {
-    Ok(stored(session, of, &keys::row_by_offset(of, offset))?.is_some())
+    Ok(Pending::new(session, of).get(&keys::row_by_offset(of, offset))?.is_some())
 }
 
 /// `old` is the stored row of the key. The caller stores the log.
@@ -87,6 +72,7 @@ pub(super) fn replace<V: View>(
             "only a later record replaces a row"
         );
     }
+    replaced::row_changed(session, (of, table), old, new)?;
     if let Some(old) = old {
         let less = |total: u64, part: u64| {
             let wrong = || ViewError::corrupt("a table's totals", "they count less than its rows");
@@ -122,7 +108,7 @@ pub(super) fn replace<V: View>(
 
 /// Deletes all rows. The caller resets the totals, or deletes the log.
 pub(crate) fn clear<V: View>(session: &mut Session<'_, V>, of: Incarnation) {
-    session.delete_rows_of(of, &[ROW, ROW_BY_OFFSET, ROW_BY_DEADLINE]);
+    session.delete_rows_of(of, &OF_TABLE);
     session.cleared_tables.insert(of);
 }
 
@@ -146,32 +132,18 @@ pub(super) fn first_stored<V: View>(
     limit: usize,
     max_bytes: usize,
 ) -> Result<Vec<(Key, Bytes)>, ViewError> {
-    if range.is_empty() {
-        return Ok(Vec::new());
-    }
-    let mut found = BTreeMap::new();
-    if !session.cleared_tables.contains(&of) {
-        let mut bytes = 0;
-        session.view.scan(&range.start, &range.end, &mut |key, value| {
-            if !session.rows.contains_key(key) {
-                bytes += value.len();
-                found.insert(Key::from_slice(key), Bytes::copy_from_slice(value));
-            }
-            if found.len() < limit && bytes < max_bytes { Continue(()) } else { Break(()) }
-        })?;
-    }
-    let changed = session.rows.range(range);
-    found.extend(changed.filter_map(|(key, row)| Some((key.clone(), row.clone()?))).take(limit));
+    let mut found = Vec::new();
     let mut bytes = 0;
-    let within = found.into_iter().take(limit).take_while(|(_, value)| {
-        let has_space = bytes < max_bytes;
+    Pending::new(session, of).scan(&range.start, &range.end, &mut |key, value| {
         bytes += value.len();
-        has_space
-    });
-    Ok(within.collect())
+        found.push((Key::from_slice(key), Bytes::copy_from_slice(value)));
+        if found.len() < limit && bytes < max_bytes { Continue(()) } else { Break(()) }
+    })?;
+    Ok(found)
 }
 
-/// Forgets expired deletions after `appended` records. It passes more rows than were added, so it keeps up.
+/// Forgets expired deletions after `appended` records, at the levels that have no steps of
+/// compaction. It passes more rows than were added, so it keeps up.
 pub(super) fn forget_deletions<V: View>(
     session: &mut Session<'_, V>,
     (of, table): (Incarnation, &mut Table),

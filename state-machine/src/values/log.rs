@@ -34,7 +34,7 @@ const FORMAT_MIRRORED: u8 = 8;
 /// The totals of a table, followed by a row of one of the other formats.
 const FORMAT_TABLE: u8 = 9;
 
-/// [`FORMAT_TABLE`], with what concerns expiry after the totals.
+/// [`FORMAT_TABLE`], with what concerns expiry and compaction after the totals.
 const FORMAT_EXPIRING_TABLE: u8 = 12;
 
 /// The index of record times, followed by a row of one of the other formats.
@@ -160,7 +160,7 @@ impl LogMeta {
             record_times.encode_to(out);
         }
         if let Some(table) = &self.table {
-            out.push(if table.has_expiry() { FORMAT_EXPIRING_TABLE } else { FORMAT_TABLE });
+            out.push(if table.has_additions() { FORMAT_EXPIRING_TABLE } else { FORMAT_TABLE });
             table.encode_to(out);
         }
         if self.mirroring != Mirroring::default() {
@@ -243,8 +243,8 @@ impl LogMeta {
             record_times = Some(RecordTimes::read(&mut input)?);
         }
         if let Some(&(FORMAT_TABLE | FORMAT_EXPIRING_TABLE)) = input.0.first() {
-            let has_expiry = input.u8()? == FORMAT_EXPIRING_TABLE;
-            table = Some(Box::new(Table::read(&mut input, has_expiry)?));
+            let has_additions = input.u8()? == FORMAT_EXPIRING_TABLE;
+            table = Some(Box::new(Table::read(&mut input, has_additions)?));
         }
         if input.0.first() == Some(&FORMAT_MIRRORED) {
             input.version(FORMAT_MIRRORED)?;

@@ -467,6 +467,8 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::MirrorTies(_)
         | CommandView::SetStoredElsewhere(_)
         | CommandView::SetTableLimits(_)
+        | CommandView::SetCleanup(_)
+        | CommandView::Compact(_)
         | CommandView::ExpireRows(_)
         | CommandView::DeleteRows(_)
         | CommandView::SetAttributes(_)

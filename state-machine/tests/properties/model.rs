@@ -168,6 +168,8 @@ impl Model {
             | Command::MirrorTies(_)
             | Command::SetStoredElsewhere(_)
             | Command::SetTableLimits(_)
+            | Command::SetCleanup(_)
+            | Command::Compact(_)
             | Command::ExpireRows(_)
             | Command::DeleteRows(_)
             | Command::SetAttributes(_)

@@ -86,6 +86,8 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::SetStoredElsewhere(set) => set.bytes.clear(),
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
+        Command::SetCleanup(set) => set.keep_deletions_ms ^= 1,
+        Command::Compact(step) => step.only_deletions ^= true,
         Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,
         Command::ExpireRows(_) | Command::DeleteRows(_) => {
             unreachable!("these streams have no tables")

@@ -37,7 +37,8 @@ pub struct TableLimitsArgs {
     /// [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
     pub max_table_bytes: Option<u64>,
-    /// Remember deleted keys for this long, for programs that scan the table by offset [default: 1d]
+    /// Remember deleted keys for this long after their records were trimmed, for programs that scan
+    /// the table by offset [default: 1d]
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration_or_zero)]
     pub keep_deletions: Option<Duration>,
     /// Rows expire this long after their last put, unless that has its own --ttl [default: never]

@@ -12,6 +12,7 @@ use quorate_kit::{
     output::{Output, units},
     views::log::LogView,
 };
+use quorate_proto::v1::CleanupPolicy;
 
 use crate::args::{SetTableLimitsArgs, TableLimit, TableLimitsArgs};
 
@@ -88,8 +89,14 @@ pub(super) fn keys(log: &LogInfo) -> Option<String> {
 pub(super) fn facts(log: &LogInfo) -> Vec<(&'static str, String)> {
     let (Some(table), Some(keys)) = (&log.table, keys(log)) else { return Vec::new() };
     let incomplete = if table.incomplete { "; incomplete: this copy still lacks rows" } else { "" };
+    let cleanup = table.limits.and_then(|limits| limits.cleanup).unwrap_or_default();
+    let policy = match cleanup.policy() {
+        CleanupPolicy::Unspecified | CleanupPolicy::Compact => "",
+        CleanupPolicy::CompactAndDelete => "; cleanup.policy=compact,delete: old rows are deleted",
+        CleanupPolicy::Delete => "; cleanup.policy=delete: new records get no rows",
+    };
     vec![
-        ("table", format!("{keys}, {}{incomplete}", units::bytes(table.bytes))),
+        ("table", format!("{keys}, {}{incomplete}{policy}", units::bytes(table.bytes))),
         ("table limits", limits_text(log)),
     ]
 }

@@ -1,5 +1,7 @@
 //! Fetch, ListOffsets and OffsetForLeaderEpoch. The records come from the SDK.
 
+mod compaction;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -292,13 +294,13 @@ fn a_compacted_topic_serves_rows_below_the_start_of_its_log(
         assert_eq!(offsets(&fetch_one(connection, "rows", from, 1)), [expected]);
     }
 
-    // A deletion that is forgotten leaves nothing at the end of the log.
+    // The last record stays, even if it is an old tombstone.
     let settings = [("cleanup.policy", "compact"), ("delete.retention.ms", "0")];
     connection.create_topic("emptied", 1, &settings);
     sdk.append("emptied", &[put("a", Some("0")), put("a", None)]);
     sdk.trim("emptied", 2);
     let data = fetch_one(connection, "emptied", 0, MIB);
-    assert_eq!((offsets(&data), position_after(&data), data.high_watermark), (vec![], 2, 2));
+    assert_eq!((offsets(&data), position_after(&data), data.high_watermark), (vec![1], 2, 2));
 }
 
 fn a_recreated_topic_never_shows_the_old_records(

@@ -1,6 +1,6 @@
 //! Topics are logs, and every gateway agrees on them, also after races and interruptions.
 
-mod admin;
+pub(super) mod admin;
 mod lost;
 
 use kafka_protocol::{ResponseError::*, messages::*};
@@ -252,8 +252,8 @@ fn racing_changes_leave_all_partitions_alike(Site { a, b, logs, .. }: &mut Site)
 fn a_new_policy_loses_no_records(Site { a, logs, .. }: &mut Site) {
     assert_eq!(a.create("p", 2, &[(RETENTION, "70000"), ("retention.bytes", "80000")]), Ok(()));
     for (operation, item, policy, limits) in [
-        (APPEND, "compact", "delete,compact", (Some(70_000), None)),
-        (SUBTRACT, "delete", "compact", (None, None)),
+        (APPEND, "compact", "delete,compact", (Some(70_000), Some(1 << 30))),
+        (SUBTRACT, "delete", "compact", (Some(604_800_000), Some(1 << 30))),
         (SET, "delete", "delete", (Some(70_000), Some(80_000))),
     ] {
         assert_eq!(a.alter("p", &[(POLICY, operation, item)]), Ok(()));
@@ -271,10 +271,10 @@ fn compacted_topics_are_tables(Site { a, logs, cluster, .. }: &mut Site) {
     assert_eq!(a.produce("c", 1), Ok(0));
     assert_eq!(cluster.ok(&["get", "c/1", "key"]).trim(), "x".repeat(100));
     assert_eq!(a.trim("c", 1, -1), Err(PolicyViolation));
-    assert_eq!(a.alter("c", &[(POLICY, SET, "delete")]), Err(InvalidConfig));
 
     cluster.ok(&["log", "create", "users", "--table"]);
     assert_eq!(a.settings("users"), "cleanup.policy=compact");
+    assert_eq!(a.alter("users", &[(POLICY, SET, "delete")]), Err(InvalidConfig));
     let edits = [("min.compaction.lag.ms", SET, "90000"), ("delete.retention.ms", SET, "0")];
     for (name, age_ms) in [("c", Some(90_000)), ("users", None)] {
         assert_eq!((a.alter(name, &edits), a.grow(name, 3)), (Ok(()), Ok(())));

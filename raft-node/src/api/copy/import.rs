@@ -106,7 +106,7 @@ async fn propose<A>(
         FormatLevel::COPIES => "a restore",
         FormatLevel::MIRRORS => "a mirror",
         FormatLevel::TABLES => "a copy of a table",
-        FormatLevel::SAFEGUARDS => "a copy of a table whose keys expire",
+        FormatLevel::SAFEGUARDS => "a copy of a table with a time to live or a cleanup policy",
         _ => "a copy of a log that Kafka clients use",
     };
     levels::needs(context, group, level, what).await?;

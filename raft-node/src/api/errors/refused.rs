@@ -40,7 +40,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
     let kind = match refused {
         // Without a stamp: this group knows nothing about the log, and the child decides.
         Refused::Moved(_) => return ApiError::was_split(group),
-        Refused::SplitOutOfTurn | Refused::PlacementChanged => ErrorKind::Unavailable,
+        Refused::SplitOutOfTurn | Refused::PlacementChanged | Refused::RowsNotReady(_) => {
+            ErrorKind::Unavailable
+        }
         Refused::LogNotFound(_) => ErrorKind::LogNotFound,
         Refused::LogExists(_) => ErrorKind::LogExists,
         Refused::LogRecreated { .. } => ErrorKind::LogRecreated,
@@ -60,6 +62,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::Undecodable(_)
         | Refused::BadCopy { .. }
         | Refused::NoTable(_)
+        | Refused::NoKeyAccess(_)
         | Refused::TtlWithoutTable(_)
         | Refused::BadKey { .. }
         | Refused::TooManyArchives { .. }

@@ -235,7 +235,7 @@ pub(in crate::api) fn header(
         positions_of_other_groups: grant.positions_elsewhere,
         zone: context.zone.clone(),
         replicas: Vec::new(),
-        rows_from: log.and_then(|log| log.table.as_ref()).map(|_| 0),
+        rows_from: log.and_then(|log| log.table.as_ref()).map(|table| table.first_offset().0),
         drained: context.drained.until_ms().is_some(),
     }
 }

@@ -70,6 +70,17 @@ async fn view_of_table(
     Ok((view, log))
 }
 
+/// Refuses a read by key unless the rows are the fold of the log.
+fn check_serves_keys(log: &LogDescription) -> Result<(), ApiError> {
+    match log.table.as_ref().and_then(|table| table.refuses_keys(log.name.as_str())) {
+        None => Ok(()),
+        Some(why @ Refused::RowsNotReady(_)) => {
+            Err(ApiError::of(ErrorKind::Unavailable, why.to_string()))
+        }
+        Some(why) => Err(ApiError::invalid(why.to_string())),
+    }
+}
+
 /// Answers from this replica.
 pub(in crate::api) async fn get(
     context: &Context,
@@ -84,6 +95,7 @@ pub(in crate::api) async fn get(
     let (consistency, incarnation) = (request.consistency.clone(), request.incarnation);
     let query = LogQuery { group, name, consistency, incarnation };
     let (view, log) = view_of_table(context, query, deadline).await?;
+    check_serves_keys(&log)?;
     let look_up = || {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for key in &request.keys {
@@ -218,6 +230,9 @@ pub(in crate::api) async fn scan(
     let (consistency, incarnation) = (request.consistency.clone(), request.incarnation);
     let query = LogQuery { group, name, consistency, incarnation };
     let (view, log) = view_of_table(&context, query, deadline).await?;
+    if request.from_offset.is_none() {
+        check_serves_keys(&log)?;
+    }
     let replica = context.replicas.get(group)?;
     let rows = runtime::in_place(|| progress.step(&view.state, &log))?;
     let mut header = header(&context, group, &view.provenance, Some(&log));

@@ -15,7 +15,7 @@ use quorate_kit::{
 };
 use quorate_proto::{
     copy::v1 as copy,
-    v1::{Row, StoredBatch},
+    v1::{CleanupPolicy, Row, StoredBatch, TableLimits},
 };
 
 use super::{
@@ -91,7 +91,7 @@ impl Writer<'_> {
                 created_ms: log.info.created_ms,
                 read_level: log.info.read_level,
                 owner: log.owner.clone(),
-                table: log.info.table.map(|table| table.limits.unwrap_or_default()),
+                table: table_limits(log),
                 attributes: log.info.attributes.clone(),
             };
             let part =
@@ -204,7 +204,9 @@ impl Writer<'_> {
     ) -> Result<(), Failure> {
         let Some((log, next_offset)) = self.logs.get_mut(original) else { return Ok(()) };
         let has_rows = !rows.is_empty();
-        for row in rows.into_iter().filter(|row| row.offset < log.offsets.start) {
+        // A topic can have records without a key from before it was compacted.
+        let has_key = |row: &Row| row.record.as_ref().is_some_and(|record| record.key.is_some());
+        for row in rows.into_iter().filter(|row| row.offset < log.offsets.start && has_key(row)) {
             self.rows += 1;
             let part = self.packer.reserve(&log.name, row.encoded_len()).await;
             part.map_err(refused)?.rows.get_or_insert_default().rows.push(row);
@@ -260,6 +262,18 @@ impl Writer<'_> {
         }
         self.packer.flush().await.map_err(refused)
     }
+}
+
+/// The limits of a table's copy. A topic whose policy deletes gets back all archived records, as a
+/// log does. Under `compact`, the keys that an earlier policy has deleted would never expire again.
+fn table_limits(log: &Log) -> Option<TableLimits> {
+    let mut limits = log.info.table?.limits.unwrap_or_default();
+    if let Some(cleanup) = &mut limits.cleanup {
+        let revives = cleanup.policy() != CleanupPolicy::Compact;
+        let highest = if revives { log.offsets.start } else { log.offsets.end };
+        cleanup.first_offset = cleanup.first_offset.min(highest);
+    }
+    Some(limits)
 }
 
 /// The source doesn't continue where the copy ends, as when an older chain is deleted between two runs.

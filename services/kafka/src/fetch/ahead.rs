@@ -52,6 +52,8 @@ impl Watch {
             self.observe(bounds);
             if let Ok((chunk, _share)) = ahead
                 && from >= log.earliest(bounds)
+                // A consumer that has just begun must get no value whose tombstone was trimmed earlier.
+                && (from >= bounds.start || chunk.bounds.start == bounds.start)
             {
                 return Ok(chunk);
             }
@@ -85,7 +87,7 @@ impl Watch {
 
     async fn read_now(&self, log: &Log, from: u64, limit: usize) -> Result<Chunk, Refusal> {
         let wanted = Wanted { from, limit, batch_bytes: self.ahead.batch_bytes.load(Relaxed) };
-        let chunk = chunk::read(log, wanted, self.bounds().start).await?;
+        let chunk = chunk::read(log, wanted, self.bounds()).await?;
         self.ahead.batch_bytes.store(chunk.batch_bytes, Relaxed);
         self.observe(chunk.bounds);
         Ok(chunk)

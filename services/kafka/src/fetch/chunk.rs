@@ -38,26 +38,33 @@ pub(super) struct Chunk {
     pub batch_bytes: usize,
 }
 
-/// Reads at least one batch. The log is known to be trimmed up to `start`.
-pub(super) async fn read(log: &Log, mut wanted: Wanted, start: u64) -> Result<Chunk, Refusal> {
-    let mut is_trimmed = log.keeps_rows() && wanted.from < start;
+/// Reads at least one batch. The log has had the bounds `known`.
+pub(super) async fn read(
+    log: &Log,
+    mut wanted: Wanted,
+    mut known: Bounds,
+) -> Result<Chunk, Refusal> {
     loop {
-        if is_trimmed {
+        if log.is_compacted(known, wanted.from) {
             let rows = read_rows(log, wanted).await?;
-            // Not all clients move past an empty batch, so it is sent only if no record follows.
-            if rows.has_records || rows.next == rows.bounds.end {
-                return Ok(rows);
+            // Rows that have expired are not skipped silently: the read below reports them.
+            if wanted.from >= log.earliest(rows.bounds) {
+                // Not all clients move past an empty batch, so it is sent only if no record follows.
+                if rows.has_records || rows.next == rows.bounds.end {
+                    return Ok(rows);
+                }
+                wanted.from = rows.next;
             }
-            wanted.from = rows.next;
         }
-        match read_records(log, wanted).await {
-            Err(refusal)
-                if refusal.error == ResponseError::OffsetOutOfRange && log.keeps_rows() =>
-            {
-                is_trimmed = true;
+        known = match read_records(log, wanted).await {
+            Err(refusal) if refusal.error == ResponseError::OffsetOutOfRange => {
+                let bounds = log.bounds().await?;
+                log.is_compacted(bounds, wanted.from).then_some(bounds).ok_or(refusal)?
             }
+            // An archive has answered, and may have values whose tombstones the table has forgotten.
+            Ok(chunk) if log.is_compacted(chunk.bounds, wanted.from) => chunk.bounds,
             chunk => return chunk,
-        }
+        };
     }
 }
 

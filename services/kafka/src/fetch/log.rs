@@ -21,11 +21,13 @@ pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 pub(super) struct Bounds {
     pub start: u64,
     pub end: u64,
+    /// Where the compacted records before `start` begin, if the node has reported a table.
+    pub rows_from: Option<u64>,
 }
 
 impl From<&ReadHeader> for Bounds {
     fn from(header: &ReadHeader) -> Self {
-        Self { start: header.start_offset, end: header.next_offset }
+        Self { start: header.start_offset, end: header.next_offset, rows_from: header.rows_from }
     }
 }
 
@@ -57,14 +59,15 @@ impl Log {
         }
     }
 
-    /// Whether the offsets below the log's start are served from the table's rows.
-    pub fn keeps_rows(&self) -> bool {
-        self.partition.table && self.partition.compacted
+    /// The offset at which a consumer begins. The cache of topics may lag behind a change of the
+    /// policy, so it decides only for nodes of version 0.8.0, whose tables never lose rows.
+    pub fn earliest(&self, bounds: Bounds) -> u64 {
+        bounds.rows_from.unwrap_or(if self.partition.table { 0 } else { bounds.start })
     }
 
-    /// The offset at which a consumer begins.
-    pub fn earliest(&self, bounds: Bounds) -> u64 {
-        if self.keeps_rows() { 0 } else { bounds.start }
+    /// Whether this offset is served from the table's rows.
+    pub fn is_compacted(&self, bounds: Bounds, offset: u64) -> bool {
+        (self.earliest(bounds)..bounds.start).contains(&offset)
     }
 
     /// Asks with an empty read, which needs the same permission as the records.

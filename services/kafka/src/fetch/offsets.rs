@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{
     CONCURRENT_CHECKS,
     chunk::{Page, lacks, time_ms},
-    log::{Log, STEP_TIMEOUT, refusal, report, signed, until},
+    log::{Bounds, Log, STEP_TIMEOUT, refusal, report, signed, until},
     memory::MIB,
 };
 use crate::{call::Call, codec::stored_records, refusal::Refusal};
@@ -137,20 +137,20 @@ impl<'a> Question<'a> {
         let offset = match self.timestamp {
             LATEST => bounds.end,
             EARLIEST => log.earliest(bounds),
-            HIGHEST => return Box::pin(search_highest(call, &log, bounds.start)).await,
-            time_ms => return Box::pin(search(call, &log, bounds.start, time_ms)).await,
+            HIGHEST => return Box::pin(search_highest(call, &log, bounds)).await,
+            time_ms => return Box::pin(search(call, &log, bounds, time_ms)).await,
         };
         Ok(Some(Found { offset, time_ms: -1 }))
     }
 }
 
 /// The first record with the highest time, by bisection. It takes at most 64 searches.
-async fn search_highest(call: &Call, log: &Log, start: u64) -> Result<Option<Found>, Refusal> {
-    let Some(mut best) = search(call, log, start, 0).await? else { return Ok(None) };
+async fn search_highest(call: &Call, log: &Log, bounds: Bounds) -> Result<Option<Found>, Refusal> {
+    let Some(mut best) = search(call, log, bounds, 0).await? else { return Ok(None) };
     let mut at_most = i64::MAX;
     while best.time_ms < at_most {
         let middle = (best.time_ms + 1).midpoint(at_most);
-        match search(call, log, start, middle).await? {
+        match search(call, log, bounds, middle).await? {
             Some(found) if found.time_ms >= middle => best = found,
             _ => at_most = middle - 1,
         }
@@ -158,11 +158,11 @@ async fn search_highest(call: &Call, log: &Log, start: u64) -> Result<Option<Fou
     Ok(Some(best))
 }
 
-/// The first record whose time is `wanted_ms` or later. The log is known to be trimmed up to `start`.
+/// The first record whose time is `wanted_ms` or later. The log has had these bounds.
 async fn search(
     call: &Call,
     log: &Log,
-    mut start: u64,
+    mut bounds: Bounds,
     wanted_ms: i64,
 ) -> Result<Option<Found>, Refusal> {
     let append_time = log.partition.log_append_time;
@@ -170,7 +170,7 @@ async fn search(
     loop {
         let _share = call.gateway.fetcher.memory.reserve(4 * MIB).await;
         // Rows have no index by time.
-        if log.keeps_rows() && searched < start {
+        if log.earliest(bounds).max(searched) < bounds.start {
             let page = Page::read(log, searched, MIB).await?;
             let mut rows = page.rows.iter().map(|row| Found {
                 offset: row.offset,
@@ -179,7 +179,8 @@ async fn search(
             if let Some(found) = rows.find(|row| row.time_ms >= wanted_ms) {
                 return Ok(Some(found));
             }
-            (searched, start) = (page.next, page.bounds.start);
+            searched = page.next;
+            bounds = page.bounds;
             continue;
         }
         let read = match append_time {
@@ -187,9 +188,9 @@ async fn search(
             false => log.read().from_record_timestamp_ms(wanted_ms),
         };
         let mut reader = read.max_records(1).open().await.map_err(refusal)?;
-        start = reader.header().start_offset;
+        bounds = reader.header().into();
         // A trim may have moved records out of the log since the rows were searched.
-        if log.keeps_rows() && searched < start {
+        if log.earliest(bounds).max(searched) < bounds.start {
             continue;
         }
         let Some(batch) = reader.next_batch().await.map_err(refusal)? else { return Ok(None) };

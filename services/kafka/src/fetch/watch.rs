@@ -106,10 +106,14 @@ impl Watch {
     }
 
     /// Notes bounds that the log had at some time. Answers can overtake each other, so lower ones are ignored.
-    pub fn observe(&self, Bounds { start, end }: Bounds) {
+    pub fn observe(&self, Bounds { start, end, rows_from }: Bounds) {
         self.state.send_if_modified(|state| {
             let known = state.bounds;
-            state.bounds = Bounds { start: known.start.max(start), end: known.end.max(end) };
+            state.bounds = Bounds {
+                start: known.start.max(start),
+                end: known.end.max(end),
+                rows_from: known.rows_from.max(rows_from),
+            };
             end > known.end
         });
     }
@@ -141,7 +145,7 @@ impl Watch {
         let mut tailer = tail.resume_timeout(Some(STEP_TIMEOUT)).open().await?;
         loop {
             match tailer.next().await? {
-                TailEvent::Advanced(end) => self.observe(Bounds { start: 0, end }),
+                TailEvent::Advanced(end) => self.observe(Bounds { end, ..Bounds::default() }),
                 // After a header is the best moment to end: no message is likely to cross the stream's reset.
                 TailEvent::Header(_) if !self.is_wanted() => return Ok(()),
                 TailEvent::Header(header) => {
@@ -185,28 +189,28 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn bounds_never_go_back_and_only_new_records_wake_a_request() {
         let watch = Watch::new();
-        watch.confirm(Bounds { start: 3, end: 7 }, Duration::ZERO);
+        watch.confirm(Bounds { start: 3, end: 7, rows_from: None }, Duration::ZERO);
         assert!(watch.reaches(6).now_or_never().is_some());
         let mut waiting = Box::pin(watch.reaches(7));
-        watch.confirm(Bounds { start: 2, end: 5 }, Duration::ZERO);
-        assert_eq!(watch.bounds(), Bounds { start: 3, end: 7 });
+        watch.confirm(Bounds { start: 2, end: 5, rows_from: None }, Duration::ZERO);
+        assert_eq!(watch.bounds(), Bounds { start: 3, end: 7, rows_from: None });
         assert!((&mut waiting).now_or_never().is_none());
 
         advance(LINGER).await;
         assert!(watch.is_wanted(), "a request is waiting");
-        watch.observe(Bounds { start: 0, end: 8 });
+        watch.observe(Bounds { start: 0, end: 8, rows_from: None });
         assert!(waiting.now_or_never().is_some());
         assert!(!watch.is_wanted());
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_recent_proof_makes_a_watch_trusted() {
-        let (watch, bounds) = (Watch::new(), Bounds { start: 0, end: 1 });
+        let (watch, bounds) = (Watch::new(), Bounds { start: 0, end: 1, rows_from: None });
         watch.confirm(bounds, Duration::ZERO);
         assert!(watch.is_trusted());
         advance(TRUSTED_FOR).await;
         // What a paused process finds in its sockets.
-        watch.observe(Bounds { start: 0, end: 2 });
+        watch.observe(Bounds { start: 0, end: 2, rows_from: None });
         watch.confirm(bounds, TRUSTED_FOR);
         assert!(!watch.is_trusted());
     }

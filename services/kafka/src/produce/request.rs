@@ -147,7 +147,7 @@ impl Pipeline {
             self.decoded = 0;
             tokio::task::yield_now().await;
         }
-        let rules = Rules { compacted, table, log_append_time };
+        let rules = Rules { compacted, table: table && compacted, log_append_time };
         let admitted = call.gateway.producers.budget.admit(batch, rules).await;
         self.decoded += admitted.as_ref().map_or(INLINE_BYTES, |(batch, _)| batch.bytes().len());
         admitted.map(|(batch, share)| ((batch, partition.incarnation), share))

@@ -72,7 +72,9 @@ async fn trim_topic(
     asked: &DeleteRecordsTopic,
 ) -> Result<Vec<Result<i64, Refusal>>, Refusal> {
     let topic = find(call, &asked.name).await?;
-    if topic.settings.compacts() && !topic.settings.deletes() {
+    // A trim would only compact a table that doesn't delete yet.
+    let settings = topic.settings_in_effect();
+    if settings.compacts() && !settings.deletes() || topic.is_table() && topic.awaits_policy() {
         let message = "records of a compacted topic can't be deleted by offset";
         return Err(Refusal::new(ResponseError::PolicyViolation, message));
     }
@@ -90,5 +92,7 @@ async fn trim(call: &Call, topic: &Topic, asked: &DeleteRecordsPartition) -> Res
             .map_err(|_| Refusal::new(ResponseError::OffsetOutOfRange, "the offset is negative"))?,
     };
     let trimmed = client.trim_log(&log.name, before, Some(log.incarnation)).await?;
-    Ok(i64::try_from(trimmed.start_offset).unwrap_or(i64::MAX))
+    let cleanup = log.table.and_then(|table| table.limits?.cleanup);
+    let earliest = cleanup.map_or(trimmed.start_offset, |cleanup| cleanup.first_offset.max(before));
+    Ok(i64::try_from(earliest).unwrap_or(i64::MAX))
 }

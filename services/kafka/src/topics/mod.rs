@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `cache` | the lookup for all other requests |
 //! | `metadata`, `create`, `delete`, `describe`, `alter` | the requests |
+//! | `upgrade` | cleanup policies that version 0.8.0 has only stored |
 //! | `each` | the bounds on a request that names many topics |
 
 mod alter;
@@ -13,6 +14,7 @@ mod delete;
 mod describe;
 mod each;
 mod metadata;
+mod upgrade;
 
 use quorate_client::topic::{self, Topic, TopicError};
 
@@ -23,6 +25,7 @@ pub(crate) use self::{
     delete::{delete_records, delete_topics},
     describe::describe_configs,
     metadata::metadata,
+    upgrade::Upgrades,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -39,7 +42,9 @@ fn topics_of(call: &Call) -> topic::Topics {
 /// A topic whose name Kafka allows. That hides single partitions and internal logs.
 async fn find(call: &Call, name: &str) -> Result<Topic, Refusal> {
     topic::check_name(name)?;
-    Ok(topics_of(call).find(name).await?)
+    let topic = topics_of(call).find(name).await?;
+    upgrade::consider(call, &topic);
+    Ok(topic)
 }
 
 /// Passes on the result of a change, and drops what it has outdated in the cache.

@@ -36,7 +36,7 @@ fn keys(entries: impl IntoIterator<Item = Entry>) -> Vec<String> {
     rows.into_keys().collect()
 }
 
-/// Judges the keys that a reader has ended with. Only the `wrong` ones are the known failure.
+/// Judges the keys that a reader has ended with. Only the `wrong` ones are the case's own failure.
 fn judge(
     world: &World,
     name: &'static str,
@@ -81,7 +81,7 @@ pub(super) async fn read_across_trim(world: &World, site: usize) -> Result<()> {
         let mut entries = read(&mut connection, &topic, 0).await?;
         entries.truncate(1);
         connection.sdk.trim_log(&topic, changes.len() as u64, None).await?;
-        // An idle partition keeps its tombstones.
+        // An append is an occasion to forget tombstones.
         connection.produce(&topic, &[put("kept")]).await?;
         entries.extend(read(&mut connection, &topic, 1).await?);
         if began.elapsed() < keep {

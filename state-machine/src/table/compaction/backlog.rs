@@ -1,0 +1,122 @@
+//! Records that were appended while their log was not compacted, and so have no rows.
+//!
+//! Apply never reads a stored batch, so that a damaged one can't stop the group. The leader reads
+//! the backlog and proposes its records again. New appends get their rows meanwhile, and compaction
+//! never passes the start of the backlog.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use bytes::Bytes;
+
+use super::{Cleanup, replaced::Replaced, set_cleanup};
+use crate::{
+    apply::Session,
+    batch,
+    table::{Limits, Row, Table, store},
+    types::{Offset, TimestampMs},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// The last record of each key in a validated batch, sorted by offset. As in Kafka, records without
+/// a key don't survive compaction.
+pub(crate) fn rows_of(batch: &Bytes, first: Offset, timestamp: TimestampMs) -> Vec<Row> {
+    let records = batch::records(batch).map_while(Result::ok).zip(first.0..=u64::MAX);
+    let rows = records.filter_map(|(record, offset)| {
+        Row::new(Offset(offset), timestamp, batch.slice_ref(record.bytes())).ok()
+    });
+    let mut by_key = BTreeMap::new();
+    for row in rows {
+        by_key.insert(row.key.clone(), row);
+    }
+    let mut rows: Vec<Row> = by_key.into_values().collect();
+    rows.sort_by_key(|row| row.offset);
+    rows
+}
+
+impl Table {
+    /// The part of the backlog that has to get its rows.
+    pub(crate) fn due_backlog(&self) -> Option<Range<Offset>> {
+        let state = self.compaction.as_ref()?;
+        let Range { start, end } = state.backlog;
+        let end = if self.compacts() { end } else { end.min(state.source_start) };
+        (start < end).then_some(start..end)
+    }
+
+    /// Whether the backlog has all its rows except forgotten deletions.
+    pub(crate) fn lacks_only_deletions(&self) -> bool {
+        self.compaction.as_ref().is_some_and(|state| state.lacks_only_deletions)
+    }
+
+    /// Whether a trim to `start` would lose values that have no rows yet.
+    pub(crate) fn lacks_rows_before(&self, start: Offset) -> bool {
+        let state = self.compaction.as_ref().filter(|state| state.lacks_rows());
+        state.is_some_and(|state| state.backlog.start < start)
+    }
+
+    /// Adds the records before `next` to the backlog of a table that doesn't compact.
+    pub(crate) fn extend_backlog(&mut self, next: Offset) {
+        self.state_mut().backlog.end = next;
+    }
+}
+
+/// How far a log that should begin at `start` can be trimmed at the moment.
+pub(crate) fn allowed_start(log: &LogMeta, start: Offset) -> Offset {
+    let backlog = log.table.as_ref().and_then(|table| table.due_backlog());
+    backlog.map_or(start, |backlog| start.min(backlog.start))
+}
+
+/// Gives an adopted mirror the limits of its source, whose log begins at `source_start`. The caller
+/// stores the log.
+pub(crate) fn follow_source<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    limits: Option<Limits>,
+    source_start: Offset,
+) {
+    // A former source may have had a change of its policy that a forced promotion has lost.
+    let Some(limits) = limits else {
+        if log.table.take().is_some() {
+            store::clear(session, log.incarnation);
+        }
+        return;
+    };
+    let own = log.table.as_ref().and_then(|table| table.limits.cleanup);
+    if let Some(cleanup) = limits.cleanup.or(own.map(|_| Cleanup::default())) {
+        set_cleanup(log, cleanup);
+    }
+    let table = log.table.as_deref_mut().expect("the copy of a table is a table");
+    table.set_limits(limits);
+    if let Some(state) = &mut table.compaction {
+        state.source_start = source_start;
+    }
+}
+
+/// Stores the rows of the records up to `to`, which continue the backlog. The caller stores the log.
+pub(super) fn take<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    rows: &[Row],
+    to: Offset,
+) -> Result<(), ViewError> {
+    let of = log.incarnation;
+    let table = log.table.as_deref_mut().expect("only a table has a backlog");
+    let Some(due) = table.due_backlog() else { return Ok(()) };
+    let offsets = due.start..to.clamp(due.start, due.end);
+    for row in rows.iter().filter(|row| offsets.contains(&row.offset)) {
+        if store::has_offset(session, of, row.offset)? {
+            continue;
+        }
+        match store::row(session, of, &row.key)? {
+            Some(later) if later.offset >= row.offset => {
+                if table.is_topic() {
+                    let replaced = Replaced { row: row.clone(), successor: later.offset };
+                    replaced.keep(session, of, table.state_mut())?;
+                }
+            }
+            earlier => store::replace(session, (of, table), earlier.as_ref(), Some(row))?,
+        }
+    }
+    table.state_mut().backlog.start = offsets.end;
+    Ok(())
+}
