@@ -237,6 +237,16 @@ groups:
             for a file system mounted with `discard`, and for errors of the disk. See
             docs/sizing.md#disk-space.
 
+      - alert: QuorateTableNearlyFull
+        expr: max by (cluster, group) (quorate_table_fullest_ratio) > 0.9
+        for: 10m
+        labels: {severity: warn}
+        annotations:
+          summary: A table in group {{ $labels.group }} uses more than 90% of its limit
+          description: >-
+            At its limit on bytes or keys, it refuses new rows. `quorate log list` shows the tables. Delete keys,
+            let them expire, or raise the limit on bytes with `quorate log table-limits`. See docs/tables.md#size.
+
   - name: quorate-replicas
     interval: 15s
     rules:

@@ -468,6 +468,17 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateLinkBehind",alertstate="firing",link="old",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="QuorateLinkBehind",alertstate="firing",link="unproven",severity="page"}', value: 1}
 
+  - name: a table near its limit
+    interval: 1m
+    input_series:
+      - {series: 'quorate_table_fullest_ratio{instance="a",group="0"}', values: '0.5x20'}
+      - {series: 'quorate_table_fullest_ratio{instance="a",group="1"}', values: '0.95x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateTableNearlyFull",alertstate="firing",group="1",severity="warn"}', value: 1}
+
   - name: a source that waits for its mirror, and a forced promotion
     interval: 1m
     input_series:

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_client::{
     Client, Consistency, Effect, ErrorKind, Record,
+    copy::{BeginCopy, CopyRequest, LogCopy},
     table::{Expect, KeyFilter, Table, TableOptions},
 };
 use quorate_proto::v1 as wire;
@@ -163,4 +164,21 @@ async fn a_node_without_tables_is_noticed() {
     assert_eq!(tail.err().map(|error| error.kind()), Some(ErrorKind::Unsupported));
     let error = client.table("l").scan().open().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported);
+}
+
+#[tokio::test]
+async fn a_time_to_live_that_would_be_ignored_is_refused() {
+    let (cluster, client, table) = start().await;
+    let too_late = table.write().put("k", "v").ttl(Duration::from_secs(1));
+    for write in [too_late, table.write().put_with_ttl("k", "v", Duration::ZERO)] {
+        assert_eq!(write.commit().await.unwrap_err().kind(), ErrorKind::Invalid);
+    }
+    assert!(cluster.values().is_empty());
+
+    // The scripted nodes are of an older release.
+    let limits = wire::TableLimits { default_ttl_ms: Some(1), ..Default::default() };
+    let begin = Some(BeginCopy { table: Some(limits), ..BeginCopy::default() });
+    let logs = vec![LogCopy { name: "l".into(), begin, ..LogCopy::default() }];
+    let error = client.copier().send(CopyRequest { logs, mirror: None }).await.unwrap_err();
+    assert!(error.message().contains("its keys expire"), "{error}");
 }

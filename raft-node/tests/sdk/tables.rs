@@ -215,3 +215,23 @@ async fn tails_followers_and_caches_see_the_changes_of_their_keys() {
     }
     assert_eq!(cache.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_lock_leaves_a_cache_and_guards_no_write() {
+    let cluster = Cluster::start(3, "").await;
+    let client = client(&cluster);
+    let locks = create(&client, "{shop}/locks").await;
+    let data = create(&client, "{shop}/data").await;
+    let guarded =
+        || client.write_tables(vec![locks.write().if_present("k"), data.write().put("a", "1")]);
+    locks.put("k", "me").await.expect("a put");
+    let cache = locks.cached().await.expect("a cache");
+    guarded().await.expect("the lock is held");
+    locks.put_with_ttl("k", "me", Duration::from_millis(1)).await.expect("a put");
+    let is_gone = async || match cache.get("k", &Consistency::eventual()).await {
+        Ok(found) if found.row.is_none() => Ok(()),
+        other => Err(format!("{other:?}")),
+    };
+    quorate_local::until(Duration::from_secs(60), is_gone).await.expect("it expires");
+    assert_eq!(guarded().await.unwrap_err().kind(), ErrorKind::KeyMismatch);
+}

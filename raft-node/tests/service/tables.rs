@@ -1,5 +1,9 @@
 //! Tables through the services: large scans, filtered tails and limits.
 
+use std::time::Duration;
+
+use quorate_client::table::TableOptions;
+use quorate_local::until;
 use quorate_proto::{
     admin::v1::BatchDigestsRequest,
     v1::{
@@ -9,7 +13,11 @@ use quorate_proto::{
     },
 };
 
-use super::{Logs, cluster::Cluster, create, refused};
+use super::{
+    Logs,
+    cluster::{Cluster, TIMEOUT},
+    create, refused, splits,
+};
 
 const LOG: &str = "t";
 
@@ -168,4 +176,29 @@ async fn rows_outlive_their_records_and_a_restart() {
     let request = BatchDigestsRequest { log: LOG.into(), incarnation, ..Default::default() };
     let mut digests = cluster.admin(0).batch_digests(request).await.expect("a stream").into_inner();
     assert_eq!(digests.message().await.expect("the rows have their digest"), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deadlines_move_with_a_split_and_metrics_count_the_rows() {
+    let cluster = Cluster::start(3, "").await;
+    let client = splits::sdk(&cluster);
+    let name = splits::log_of(1, 2);
+    let ttl = Duration::from_secs(3);
+    let options = TableOptions { if_absent: true, ..TableOptions::default() };
+    client.create_table_with_ttl(&name, &options, ttl).await.expect("a table");
+    let write = client.table(&name).write().put("default", "1").put_with_ttl("own", "2", ttl);
+    write.never_expire().put("k", "3").commit().await.expect("a write");
+    splits::split(&cluster, 3, 1).await;
+    let one_row_is_left = async || {
+        let mut pages = String::new();
+        for n in 0..3 {
+            pages += &cluster.get(n, "/metrics").await.1;
+        }
+        let found: Vec<_> =
+            pages.lines().filter(|line| line.starts_with("quorate_table")).collect();
+        let wanted =
+            [r#"quorate_table_keys{group="1"} 1"#, r#"quorate_table_rows_bytes{group="1"} 8"#];
+        if wanted.iter().all(|line| found.contains(line)) { Ok(()) } else { Err(found.join("\n")) }
+    };
+    until(TIMEOUT, one_row_is_left).await.expect("two rows expire");
 }

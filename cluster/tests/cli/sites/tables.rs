@@ -220,3 +220,24 @@ fn the_commands_of_a_rejoin_undo_no_change_from_after_the_promotion() {
     assert_eq!(us.paste(&commands).status.code(), Some(1));
     assert_eq!(recreated.words(), "set=4");
 }
+
+#[test]
+fn a_mirror_gets_expiry_from_its_source_until_a_switch() {
+    let (eu, us) = Site::pair();
+    eu.ok(&["log", "create", "t", "--table", "--default-ttl", "1h"]);
+    eu.ok(&["put", "t", "kept", "1", "--ttl", "2h"]);
+    let table = TestTable(&eu, "t");
+    table.write("a=1");
+    table.trim(2);
+    let mut runner = us.mirror("dr", &eu, "t");
+    eu.ok(&["put", "t", "brief", "1", "--ttl", "1s"]);
+    eu.wait("expiry", |site| site.next_offset("t") == 4);
+    assert_follows(&us, &table);
+    let info = table.info();
+    runner.stop();
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);
+    let copy = TestTable(&us, "t");
+    assert_eq!(copy.info(), info);
+    us.ok(&["log", "table-limits", "t", "--default-ttl", "1ms", "--yes"]);
+    us.wait("expiry at the new source", |_| copy.words() == "kept=1");
+}
