@@ -343,7 +343,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    fn push_wire(&mut self, record: &wire::Record) -> Result<()> {
+    pub(crate) fn push_wire(&mut self, record: &wire::Record) -> Result<()> {
         self.begin(record.encoded_len())?;
         record.encode_raw(&mut self.bytes);
         Ok(())

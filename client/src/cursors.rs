@@ -297,10 +297,16 @@ impl Client {
         acknowledgement: &Acknowledgement,
         untried_from: Option<u64>,
     ) -> Result<u64> {
-        let log = &acknowledgement.log;
-        let acknowledgement =
-            Some(wire::Acknowledgement { untried_from, ..acknowledgement.to_wire() });
-        let request = wire::AcknowledgeRequest { acknowledgement };
+        self.send_acknowledgement(wire::Acknowledgement {
+            untried_from,
+            ..acknowledgement.to_wire()
+        })
+        .await
+    }
+
+    pub(crate) async fn send_acknowledgement(&self, sent: wire::Acknowledgement) -> Result<u64> {
+        let log = &sent.log.clone();
+        let request = wire::AcknowledgeRequest { acknowledgement: Some(sent) };
         let call = Call::write("Acknowledge", log, Safety::Repeatable);
         let (answer, endpoint) = self.call(call, rpc!(acknowledge, request)).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
@@ -348,7 +354,8 @@ impl Client {
         let mut all = Vec::new();
         let mut page_token = String::new();
         loop {
-            let page = self.describe_cursors(log, "", page_token).await?;
+            let page =
+                self.describe_cursors(log, "", page_token, &Consistency::linearizable()).await?;
             all.extend(page.cursors);
             if page.next_page.is_empty() {
                 return Ok(all);
@@ -362,17 +369,18 @@ impl Client {
     /// # Errors
     /// [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
     pub async fn cursor(&self, log: &str, cursor: &str) -> Result<CursorInfo> {
-        let found = self.describe_cursors(log, cursor, String::new()).await?;
+        let found =
+            self.describe_cursors(log, cursor, String::new(), &Consistency::linearizable()).await?;
         present(found.cursors.into_iter().next(), "cursor")
     }
 
-    async fn describe_cursors(
+    pub(crate) async fn describe_cursors(
         &self,
         log: &str,
         cursor: &str,
         page_token: String,
+        consistency: &Consistency,
     ) -> Result<wire::DescribeCursorsResponse> {
-        let consistency = Consistency::linearizable();
         let request = wire::DescribeCursorsRequest {
             log: log.to_owned(),
             cursor: cursor.to_owned(),
@@ -380,7 +388,7 @@ impl Client {
             page_token,
             consistency: Some(consistency.to_wire()),
         };
-        let call = Call::read("DescribeCursors", log, &consistency);
+        let call = Call::read("DescribeCursors", log, consistency);
         let (answer, _) = self.call(call, rpc!(describe_cursors, request)).await?;
         Ok(answer)
     }

@@ -1,8 +1,10 @@
 //! Dead letters: records that failed too often, and are moved to another log.
 //! [`Consume::dead_letter`](crate::Consume::dead_letter) uses these calls for you.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
-use quorate_proto::v1 as wire;
+use quorate_proto::{topics::split_name, v1 as wire};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
@@ -19,6 +21,9 @@ use crate::{
 
 /// The longest error text in a header.
 const MAX_ERROR_BYTES: usize = 1024;
+
+/// How long a dead-letter log in another group may delay the start of a worker.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The move of a record to a dead-letter log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +55,44 @@ impl DeadLetter {
     pub fn unacknowledged(offset: u64, log: &str, deliveries: u32) -> Self {
         let (log, error) = (log.to_owned(), "it was not acknowledged".to_owned());
         Self { offset, log, attempts: deliveries.saturating_sub(1), error }
+    }
+
+    /// The append of the record, with a producer by which the log recognises a repetition.
+    fn part(&self, claim: &Acknowledgement, batch: &ReadBatch) -> Result<AppendPart> {
+        let Self { offset, log, .. } = self;
+        let mut batch = batch.clone();
+        batch.hide_before(*offset);
+        let read =
+            batch.detailed_records().next().transpose()?.filter(|(read, _)| read.offset == *offset);
+        let (read, details) =
+            read.ok_or_else(|| Error::invalid(format!("the batch has no offset {offset}")))?;
+        let step = format!(
+            "{} {:?} {} {} {offset}",
+            claim.log, claim.incarnation, claim.cursor, claim.claim
+        );
+        let hash = Sha256::digest(step);
+        let producer = ProducerId(*hash.first_chunk().expect("a hash has 32 bytes"));
+        Ok(AppendPart {
+            log: log.clone(),
+            batch: self.batch(claim, read.record, details)?,
+            options: AppendOptions { producer: Some((producer, 0)), ..AppendOptions::default() },
+        })
+    }
+
+    fn acknowledgement(&self, claim: &Acknowledgement) -> wire::Acknowledgement {
+        wire::Acknowledgement {
+            done: vec![wire::OffsetSpan { from_offset: self.offset, to_offset: self.offset + 1 }],
+            dead_letter_log: self.log.clone(),
+            ..claim.to_wire()
+        }
+    }
+
+    fn explain(&self, error: Error) -> Error {
+        let Self { offset, log, .. } = self;
+        let why = error.message();
+        let message =
+            format!("offset {offset} can't be moved to the dead-letter log {log:?}: {why}");
+        error.with_message(message)
     }
 
     /// The record with its headers. One that is close to a limit loses the error, or else all five: it must be moved
@@ -92,6 +135,29 @@ impl Client {
     /// Whatever a move would fail with: `target` is missing, in another group, fenced or full, or the caller may not
     /// append to it. [`Invalid`](ErrorKind::Invalid) if it is `log` itself, or is deleted when idle.
     pub async fn check_dead_letter_log(&self, log: &str, cursor: &str, target: &str) -> Result<()> {
+        self.check_target(log, Some(cursor), target).await
+    }
+
+    /// Like [`Self::check_dead_letter_log`], for [`Self::move_dead_letter_in_steps`] from the partitions of `topic`.
+    /// It succeeds if the group of `target` is down, so that workers can start without it.
+    ///
+    /// # Errors
+    /// The same, and [`Invalid`](ErrorKind::Invalid) if `target` has the name of one of the partitions.
+    pub async fn check_dead_letter_log_in_any_group(
+        &self,
+        topic: &str,
+        target: &str,
+    ) -> Result<()> {
+        let is_partition = split_name(target).is_some_and(|(owner, _)| owner == topic);
+        let source = if is_partition { target } else { topic };
+        match self.with_timeout(CHECK_TIMEOUT).check_target(source, None, target).await {
+            Err(error) if error.is_retryable() => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// With `cursor`, the target must be in the group of `log`.
+    async fn check_target(&self, log: &str, cursor: Option<&str>, target: &str) -> Result<()> {
         self.try_dead_letter_log(log, cursor, target).await.map_err(|error| {
             let why = error.message();
             let message = format!("the dead-letter log {target:?} can't be used: {why}");
@@ -104,7 +170,7 @@ impl Client {
     fn try_dead_letter_log<'a>(
         &'a self,
         log: &'a str,
-        cursor: &'a str,
+        cursor: Option<&'a str>,
         target: &'a str,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
@@ -118,9 +184,12 @@ impl Client {
                 ..AppendOptions::default()
             };
             let part = AppendPart { log: target.to_owned(), batch: Batch::of([""])?, options };
-            let (log, cursor) = (log.to_owned(), cursor.to_owned());
-            let ack = Acknowledgement { log, cursor, ..Acknowledgement::default() };
-            match self.append_and_acknowledge(vec![part], &[ack]).await {
+            let ack = cursor.map(|cursor| Acknowledgement {
+                log: log.to_owned(),
+                cursor: cursor.to_owned(),
+                ..Acknowledgement::default()
+            });
+            match self.append_and_acknowledge(vec![part], ack.as_slice()).await {
                 // Full disks say nothing about the log, and a worker may be what frees space.
                 Err(error)
                     if !matches!(
@@ -166,35 +235,39 @@ impl Client {
         batch: &ReadBatch,
         letter: &DeadLetter,
     ) -> Result<()> {
-        let DeadLetter { offset, log, .. } = letter;
-        let mut batch = batch.clone();
-        batch.hide_before(*offset);
-        let read =
-            batch.detailed_records().next().transpose()?.filter(|(read, _)| read.offset == *offset);
-        let (read, details) =
-            read.ok_or_else(|| Error::invalid(format!("the batch has no offset {offset}")))?;
-        let step = format!(
-            "{} {:?} {} {} {offset}",
-            claim.log, claim.incarnation, claim.cursor, claim.claim
-        );
-        let hash = Sha256::digest(step);
-        let producer = ProducerId(*hash.first_chunk().expect("a hash has 32 bytes"));
-        let part = AppendPart {
-            log: log.clone(),
-            batch: letter.batch(claim, read.record, details)?,
-            options: AppendOptions { producer: Some((producer, 0)), ..AppendOptions::default() },
+        let part = letter.part(claim, batch)?;
+        let moved = self.append_step(vec![part], vec![letter.acknowledgement(claim)], false).await;
+        moved.map(drop).map_err(|error| letter.explain(error))
+    }
+
+    /// Like [`Self::move_dead_letter`], for a dead-letter log in any group. It checks the claim, appends the record,
+    /// and then acknowledges it. No record is lost, but if the claim ends between the last two steps, the next
+    /// worker appends it again.
+    ///
+    /// # Errors
+    /// Those of [`Self::acknowledge`] and [`Self::append_with`]. Repeating the call appends nothing twice.
+    pub fn move_dead_letter_in_steps<'a>(
+        &'a self,
+        claim: &'a Acknowledgement,
+        batch: &'a ReadBatch,
+        letter: &'a DeadLetter,
+    ) -> BoxFuture<'a, Result<()>> {
+        let steps = async move {
+            let part = letter.part(claim, batch)?;
+            self.acknowledge(&Acknowledgement { done: Vec::new(), ..claim.clone() }).await?;
+            self.append_with(&part.log, part.batch, &part.options).await?;
+            let counted = letter.acknowledgement(claim);
+            let acknowledged = match self.send_acknowledgement(counted.clone()).await {
+                // Release 0.8.0 counts dead letters only together with their append.
+                Err(error) if error.kind() == ErrorKind::Invalid => {
+                    let plain = wire::Acknowledgement { dead_letter_log: String::new(), ..counted };
+                    self.send_acknowledgement(plain).await
+                }
+                acknowledged => acknowledged,
+            };
+            acknowledged.map(drop).map_err(|error| error.with_effect(Effect::Unknown))
         };
-        let ack = wire::Acknowledgement {
-            done: vec![wire::OffsetSpan { from_offset: *offset, to_offset: offset + 1 }],
-            dead_letter_log: log.clone(),
-            ..claim.to_wire()
-        };
-        self.append_step(vec![part], vec![ack], false).await.map(drop).map_err(|error| {
-            let why = error.message();
-            let message =
-                format!("offset {offset} can't be moved to the dead-letter log {log:?}: {why}");
-            error.with_message(message)
-        })
+        Box::pin(async move { steps.await.map_err(|error| letter.explain(error)) })
     }
 }
 

@@ -169,7 +169,7 @@ pub use bookmark::{BadBookmark, Bookmark};
 pub use client::{Client, ClientBuilder};
 pub use commit::{Commit, KAFKA_CURSOR_PREFIX};
 pub use consistency::{Consistency, Level, OnUnmet};
-pub use consumer::{Consume, Consumer, Delivery};
+pub use consumer::{Consume, Consumer, Delivery, TopicEvent};
 pub use counting::CountingOptions;
 pub use cursors::{
     Acknowledgement, ClaimOptions, Claimed, CursorClaim, CursorHold, CursorInfo, CursorMode,

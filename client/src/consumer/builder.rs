@@ -6,12 +6,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::{
-    Consumer,
-    keeper::Keeper,
-    missed::{MissedRecords, OnMissed},
-    outage::{OnOutage, Outage},
-    size::ClaimSize,
-    work::Work,
+    Consumer, Source, TopicEvent, claimant::Claimant, missed::OnMissed, outage::OnOutage,
+    partitions::Partitions,
 };
 use crate::{
     client::Client,
@@ -36,6 +32,7 @@ impl<F: ?Sized> std::fmt::Debug for Callback<F> {
 }
 
 type OnDeadLetter = Callback<dyn Fn(&DeadLetter) + Send + Sync>;
+type OnTopicEvent = Callback<dyn Fn(&TopicEvent) + Send + Sync>;
 
 /// Describes how to work on a log; from [`Client::consume`]. [`Self::open`] starts it.
 #[derive(Clone, Debug)]
@@ -46,13 +43,15 @@ pub struct Consume {
     pub(super) cursor: String,
     pub(super) claim: ClaimOptions,
     pub(super) mode: CursorMode,
-    start: CursorPlace,
+    pub(super) start: CursorPlace,
     pub(super) dead_letter: Option<(u32, String)>,
     /// `None`: the claim size adapts.
     pub(super) max_records: Option<u32>,
-    on_missed: Option<OnMissed>,
-    on_outage: Option<OnOutage>,
+    pub(super) on_missed: Option<OnMissed>,
+    pub(super) on_outage: Option<OnOutage>,
     pub(super) on_dead_letter: Option<OnDeadLetter>,
+    on_topic_event: Option<OnTopicEvent>,
+    pub(super) is_topic: bool,
 }
 
 impl Client {
@@ -90,7 +89,32 @@ impl Client {
             on_missed: None,
             on_outage: None,
             on_dead_letter: None,
+            on_topic_event: None,
+            is_topic: false,
         }
+    }
+
+    /// Works on the records of a topic, in order for each key. Workers with the same cursor name
+    /// share the partitions evenly, including those that are added later.
+    ///
+    /// Each partition has an ordered cursor. Its next delivery comes only when the previous one is
+    /// acknowledged or given back, so a program may work on all its deliveries concurrently.
+    ///
+    /// ```no_run
+    /// # use quorate_client::Client;
+    /// # async fn work(client: Client) -> Result<(), quorate_client::Error> {
+    /// let mut orders = client.consume_topic("orders", "billing").open().await?;
+    /// loop {
+    ///     let delivery = orders.next().await?;
+    ///     for record in delivery.records() {
+    ///         println!("partition {}: {:?}", delivery.partition(), record?.record.key);
+    ///     }
+    ///     orders.done(&delivery);
+    /// }
+    /// # }
+    /// ```
+    pub fn consume_topic(&self, topic: &str, cursor: &str) -> Consume {
+        Consume { is_topic: true, ..self.consume(topic, cursor) }
     }
 }
 
@@ -119,8 +143,8 @@ impl Consume {
         self
     }
 
-    /// Sets how many records of a shared cursor this worker gets at a time, at most. By default, the number adapts
-    /// between 1 and 1000 so that a claim takes about half a second.
+    /// Sets how many records of a shared cursor or a topic this worker gets at a time, at most. By default, the
+    /// number adapts between 1 and 1000 so that a claim takes about half a second.
     pub fn max_records(mut self, records: u32) -> Self {
         self.max_records = Some(records);
         self
@@ -132,6 +156,8 @@ impl Consume {
     ///
     /// If `after` is at least 2, a record is alone in its last delivery, so it can't fail because of
     /// another one.
+    ///
+    /// A topic's dead-letter log may be in any group: see [`Client::move_dead_letter_in_steps`].
     pub fn dead_letter(mut self, after: u32, log: &str) -> Self {
         self.dead_letter = Some((after, log.to_owned()));
         self
@@ -157,6 +183,18 @@ impl Consume {
         self
     }
 
+    /// Calls `report` with what happens to the partitions of a [topic](Client::consume_topic).
+    pub fn on_topic_event(mut self, report: impl Fn(&TopicEvent) + Send + Sync + 'static) -> Self {
+        self.on_topic_event = Some(Callback(Arc::new(report)));
+        self
+    }
+
+    pub(super) fn report(&self, event: &TopicEvent) {
+        if let Some(Callback(report)) = self.on_topic_event.as_ref().filter(|_| self.is_topic) {
+            report(event);
+        }
+    }
+
     /// Maximum number of deliveries of a record. 0: no limit.
     pub(super) fn max_deliveries(&self) -> u32 {
         self.dead_letter.as_ref().map_or(0, |(after, _)| *after)
@@ -173,38 +211,31 @@ impl Consume {
         self.open_boxed().await
     }
 
-    fn open_boxed(mut self) -> BoxFuture<'static, Result<Consumer>> {
+    fn open_boxed(self) -> BoxFuture<'static, Result<Consumer>> {
         Box::pin(async move {
-            if let Some((after, target)) = &self.dead_letter {
-                if *after == 0 {
-                    return Err(Error::invalid(
-                        "a record needs at least 1 attempt before it is a dead letter",
-                    ));
-                }
-                self.client.check_dead_letter_log(&self.log, &self.cursor, target).await?;
+            if let Some((0, _)) = self.dead_letter {
+                return Err(Error::invalid(
+                    "a record needs at least 1 attempt before it is a dead letter",
+                ));
             }
-            self.claim.create = Some((self.mode, self.start));
-            let outage = Outage::new(self.on_outage.clone());
-            let keeper =
-                Keeper::start(&self.client, &self.log, &self.cursor, self.claim.lease, outage);
-            let mut consumer = Consumer {
-                keeper,
-                work: Work::None,
-                missed: MissedRecords::new(self.on_missed.clone()),
-                claiming: false,
-                state: Bytes::new(),
-                incarnation: 0,
-                burying: None,
-                dead_letters: 0,
-                size: ClaimSize::default(),
-                producers: HashMap::new(),
-                settings: self,
+            let source = match self.is_topic {
+                true => Source::Topic(Partitions::open(self.clone()).await?),
+                false => Source::Log(Box::new(self.clone().open_log().await?)),
             };
-            let claimed = consumer.claim().await?;
-            // A cursor that is deleted later must not come back and repeat all records.
-            consumer.settings.claim.create = None;
-            consumer.begin(claimed).await?;
-            Ok(consumer)
+            Ok(Consumer { settings: self, source, state: Bytes::new(), producers: HashMap::new() })
         })
+    }
+
+    async fn open_log(mut self) -> Result<Claimant> {
+        if let Some((_, target)) = &self.dead_letter {
+            self.client.check_dead_letter_log(&self.log, &self.cursor, target).await?;
+        }
+        self.claim.create = Some((self.mode, self.start));
+        let mut claimant = Claimant::new(self, 0);
+        let claimed = claimant.claim().await?;
+        // A cursor that is deleted later must not come back and repeat all records.
+        claimant.settings.claim.create = None;
+        claimant.begin(claimed).await?;
+        Ok(claimant)
     }
 }

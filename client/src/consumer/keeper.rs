@@ -1,15 +1,19 @@
 //! Acknowledges in the background, a few times a second, and renews the lease.
 
+mod offer;
+
 use std::{
     collections::BTreeMap,
     ops::Range,
-    sync::{Arc, Mutex, OnceLock, Weak},
+    sync::{Arc, Mutex, OnceLock, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
 use bytes::Bytes;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
+use self::offer::Offer;
+pub(super) use self::offer::Settled;
 use super::outage::Outage;
 use crate::{
     client::Client,
@@ -61,13 +65,15 @@ struct Open {
     state: Option<Bytes>,
     renewed: Instant,
     lost: Lost,
+    offer: Offer,
 }
 
 impl Open {
     /// On an ordered cursor an acknowledgement covers all earlier records, so it can't follow a record that was given
     /// back. Everything after that record is redelivered.
     fn is_after_what_is_back(&self, span: &Range<u64>) -> bool {
-        self.left.is_none() && self.back.iter().any(|(back, _)| span.end > back.start)
+        let back = self.back.iter().map(|(back, _)| back.start);
+        self.left.is_none() && back.chain(self.offer.moving_offset).any(|start| span.end > start)
     }
 
     /// Takes `span` out of what is held, and returns the parts that were there. No record may count twice.
@@ -116,6 +122,12 @@ pub(super) struct Keeper {
     /// A claim that has ended, and why.
     lost: watch::Sender<Option<(u64, Error)>>,
     pub(super) outage: Outage,
+    /// The last refusal, until the `flush` of a topic's consumer reports it.
+    pub(super) refusal: watch::Sender<Option<Error>>,
+    /// Wakes [`Self::settled`].
+    changed: Notify,
+    /// How many records this worker has moved to the dead-letter log.
+    pub(super) dead_letters: AtomicU64,
 }
 
 /// Adds a span, which usually continues the last one.
@@ -147,6 +159,9 @@ impl Keeper {
             sending: tokio::sync::Mutex::default(),
             lost: watch::Sender::new(None),
             outage,
+            refusal: watch::Sender::new(None),
+            changed: Notify::new(),
+            dead_letters: AtomicU64::new(0),
         });
         runtime::spawn(keep(Arc::downgrade(&this)));
         this
@@ -169,6 +184,7 @@ impl Keeper {
             state: None,
             renewed: runtime::now(),
             lost: Lost::default(),
+            offer: Offer::default(),
         };
         self.with(|all| all.insert(claim, open));
     }
@@ -181,7 +197,10 @@ impl Keeper {
 
     /// Removes a claim that is lost. False if it had ended before.
     fn lose(&self, claim: u64, why: &Error) -> bool {
-        self.with(|all| all.remove(&claim)).is_some_and(|open| open.lost.0.set(why.clone()).is_ok())
+        let open = self.with(|all| all.remove(&claim));
+        let is_new = open.is_some_and(|open| open.lost.0.set(why.clone()).is_ok());
+        self.changed.notify_one();
+        is_new
     }
 
     /// Sets the first record of a claim that the program has not tried.
@@ -198,6 +217,8 @@ impl Keeper {
             if let Some(open) = all.get_mut(&claim)
                 && !open.is_after_what_is_back(&span)
             {
+                open.offer.done_to = open.offer.done_to.max(span.end);
+                self.changed.notify_one();
                 open.settle(span).into_iter().for_each(|span| add(&mut open.done, span));
                 open.state = open.next_state.take().or(open.state.take());
             }
@@ -222,6 +243,7 @@ impl Keeper {
     pub(super) fn state(&self, claim: u64, state: Bytes) {
         self.with(|all| {
             if let Some(open) = all.get_mut(&claim) {
+                open.offer.state = Some(state.clone());
                 open.next_state = Some(state);
             }
         });
@@ -241,6 +263,8 @@ impl Keeper {
     pub(super) fn was_done(&self, claim: u64, span: &Range<u64>) {
         self.with(|all| {
             if let Some(open) = all.get_mut(&claim) {
+                open.offer.done_to = open.offer.done_to.max(span.end);
+                self.changed.notify_one();
                 let settled = records(&open.settle(span.clone()));
                 open.left = open.left.map(|left| left.saturating_sub(settled));
                 open.next_state = None;
@@ -274,7 +298,7 @@ impl Keeper {
     }
 
     /// Fails if a claim was lost and the loss has not been reported yet.
-    fn check(&self) -> Result<()> {
+    pub(super) fn check(&self) -> Result<()> {
         let lost = self.lost.borrow().as_ref().map(|(_, why)| why.clone());
         lost.map_or(Ok(()), Err)
     }
@@ -325,6 +349,11 @@ impl Keeper {
         });
     }
 
+    /// Whether the cluster has yet to confirm records that the program has settled.
+    pub(super) fn has_unsent(&self) -> bool {
+        self.with(|all| all.values().any(|open| !open.done.is_empty() || !open.back.is_empty()))
+    }
+
     /// Sends everything, and fails if a claim was lost without the program knowing.
     pub(super) async fn flush(&self) -> Result<()> {
         self.send_all().await?;
@@ -373,6 +402,7 @@ impl Keeper {
                 // Otherwise its worker has been told in the meantime.
                 if !error.is_retryable() && self.lose(next.claim, error) {
                     self.lost.send_replace(Some((next.claim, error.clone())));
+                    self.refusal.send_replace(Some(error.clone()));
                 }
             }
         }
@@ -385,7 +415,7 @@ impl Keeper {
         for claim in self.with(|all| all.keys().copied().collect::<Vec<_>>()) {
             self.release_claim(claim).await?;
         }
-        self.check()
+        Ok(())
     }
 
     /// Gives back what is left of a claim, and ends it.

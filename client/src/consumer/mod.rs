@@ -2,7 +2,9 @@
 //! acknowledges.
 //!
 //! - `builder`: settings.
-//! - `work`: claims records and reads them.
+//! - `claimant`: gets the deliveries of one log; `work`: claims its records and reads them.
+//! - `partitions`: gets the deliveries of a topic, from a task for each `partition`; `turn`: keeps
+//!   their last attempts apart.
 //! - `keeper`: acknowledges and renews in the background.
 //! - `results`: appends results and dead letters.
 //! - `size`: how many records to claim.
@@ -10,30 +12,45 @@
 //! - `missed`: reports records that were trimmed unread.
 
 mod builder;
+mod claimant;
 mod keeper;
 mod missed;
 mod outage;
+mod partition;
+mod partitions;
 mod results;
 mod size;
+mod turn;
 mod work;
 
 use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
-pub use self::builder::Consume;
+pub use self::{builder::Consume, partitions::TopicEvent};
 use self::{
+    claimant::Claimant,
     keeper::{Keeper, Lost},
-    missed::MissedRecords,
-    size::ClaimSize,
-    work::Work,
+    partitions::Partitions,
 };
 use crate::{
     cursors::Missed,
     errors::Result,
     position::ProducerId,
+    runtime,
     stored::{ReadBatch, ReadRecord},
 };
+
+/// How long a call about one partition may keep a topic's worker from the other partitions.
+const PARTITION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Where the records of a claim come from.
+#[derive(Debug, Default)]
+struct Origin {
+    log: String,
+    partition: u32,
+    incarnation: u64,
+}
 
 /// Records to work on.
 #[derive(Clone, Debug)]
@@ -46,6 +63,8 @@ pub struct Delivery {
     claim: u64,
     ordered: bool,
     lost: Lost,
+    origin: Arc<Origin>,
+    state: Bytes,
 }
 
 impl Delivery {
@@ -69,6 +88,24 @@ impl Delivery {
         if self.ordered && offset != self.batch.offsets().start { 1 } else { self.deliveries }
     }
 
+    /// The partition that the records come from; 0 unless the consumer is a topic's.
+    #[must_use]
+    pub fn partition(&self) -> u32 {
+        self.origin.partition
+    }
+
+    /// The log that the records come from.
+    #[must_use]
+    pub fn log(&self) -> &str {
+        &self.origin.log
+    }
+
+    /// The state of that log's cursor before this delivery; see [`Consumer::set_state`].
+    #[must_use]
+    pub fn state(&self) -> &Bytes {
+        &self.state
+    }
+
     /// The number of the claim. Several deliveries can belong to one claim.
     #[must_use]
     pub fn claim(&self) -> u64 {
@@ -76,24 +113,20 @@ impl Delivery {
     }
 }
 
-/// Works on a log; from [`Consume::open`].
+enum Source {
+    Log(Box<Claimant>),
+    Topic(Partitions),
+}
+
+/// Works on a log or a topic; from [`Consume::open`].
 ///
 /// Call [`Self::close`] at the end, so that others can take over at once. If the consumer is just dropped, they have to
 /// wait for its lease to expire.
 pub struct Consumer {
     settings: Consume,
-    keeper: Arc<Keeper>,
-    work: Work,
-    /// The answer to the last claim is missing, so the cluster may have handed out records.
-    claiming: bool,
-    missed: MissedRecords,
+    source: Source,
+    /// Of the partition that a topic's consumer has delivered last.
     state: Bytes,
-    /// Of the log, when records were claimed last.
-    incarnation: u64,
-    /// A delivery whose first record is being moved to the dead letters.
-    burying: Option<Delivery>,
-    dead_letters: u64,
-    size: ClaimSize,
     /// For [`Self::append`]: by log.
     producers: HashMap<String, (ProducerId, u64)>,
 }
@@ -106,15 +139,53 @@ impl std::fmt::Debug for Consumer {
 
 impl Consumer {
     /// Returns the records that were trimmed, explicitly or by retention, before any worker processed them. Covers the
-    /// time since the last call.
+    /// time since the last call. For a topic, it is the sum of all partitions.
     pub fn missed(&mut self) -> Option<Missed> {
-        self.missed.take()
+        match &mut self.source {
+            Source::Log(claimant) => claimant.missed.take(),
+            Source::Topic(partitions) => partitions.take_missed(),
+        }
     }
 
-    /// Returns the state that any worker last stored with [`Self::set_state`].
+    /// The partitions that are assigned to this worker, in order. A log is partition 0.
+    #[must_use]
+    pub fn partitions(&self) -> Vec<u32> {
+        match &self.source {
+            Source::Log(_) => vec![0],
+            Source::Topic(partitions) => partitions.assigned(),
+        }
+    }
+
+    fn keeper(&self, delivery: &Delivery) -> Arc<Keeper> {
+        match &self.source {
+            Source::Log(claimant) => claimant.keeper.clone(),
+            Source::Topic(partitions) => partitions.keeper(delivery.partition()),
+        }
+    }
+
+    fn keepers(&self) -> Vec<Arc<Keeper>> {
+        match &self.source {
+            Source::Log(claimant) => vec![claimant.keeper.clone()],
+            Source::Topic(partitions) => partitions.keepers(),
+        }
+    }
+
+    /// Delivers nothing more under the claim of this delivery.
+    fn stop(&mut self, delivery: &Delivery) {
+        match &mut self.source {
+            Source::Log(claimant) => claimant.stop(delivery.claim),
+            Source::Topic(_) => self.keeper(delivery).withdraw(delivery.claim),
+        }
+    }
+
+    /// Returns the state that any worker last stored with [`Self::set_state`]. Each partition of a
+    /// topic has its own, and this is the state of the last delivery's partition.
     #[must_use]
     pub fn state(&self) -> &Bytes {
-        &self.state
+        match &self.source {
+            Source::Log(claimant) => &claimant.state,
+            Source::Topic(_) => &self.state,
+        }
     }
 
     /// Waits for the next records. What is neither acknowledged nor given back stays with this worker for
@@ -125,43 +196,20 @@ impl Consumer {
     /// # Errors
     /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if others have taken over, because this worker was silent
     ///   for longer than its lease. Discard the unacknowledged records, and call this method again.
+    ///   A topic's consumer continues instead, and only [`Delivery::is_lost`] shows the loss.
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound) if the log was deleted
     /// - [`CursorNotFound`](crate::ErrorKind::CursorNotFound) if the cursor was deleted
     pub async fn next(&mut self) -> Result<Delivery> {
-        let delivery = self.receive().await?;
-        self.keeper.untried_from(delivery.claim, delivery.batch.offsets().end);
-        Ok(delivery)
-    }
-
-    async fn receive(&mut self) -> Result<Delivery> {
-        loop {
-            if let Some(rest) = self.bury().await? {
-                return Ok(rest);
+        match &mut self.source {
+            Source::Log(claimant) => {
+                let delivery = claimant.receive().await?;
+                claimant.keeper.untried_from(delivery.claim, delivery.batch.offsets().end);
+                Ok(delivery)
             }
-            let keeper = self.keeper.clone();
-            let step = tokio::select! {
-                biased;
-                (claim, why) = keeper.lost() => {
-                    self.stop(claim);
-                    Err(why)
-                }
-                step = self.step() => step,
-            };
-            let delivery = match step {
-                Ok(Some(delivery)) => delivery,
-                Ok(None) => continue,
-                // The tail of an ordered cursor waits out outages itself, so its errors are final.
-                Err(error)
-                    if error.is_retryable() && !matches!(self.work, Work::Ordered { .. }) =>
-                {
-                    self.keeper.outage.pause(&error).await;
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-            match &self.settings.dead_letter {
-                Some((after, _)) if delivery.deliveries > *after => self.burying = Some(delivery),
-                _ => return Ok(delivery),
+            Source::Topic(partitions) => {
+                let delivery = partitions.next().await?;
+                self.state = delivery.state.clone();
+                Ok(delivery)
             }
         }
     }
@@ -169,13 +217,33 @@ impl Consumer {
     /// Sends the acknowledgements so far, renews the lease if that is due, and returns whether the claim is still
     /// valid. It waits during an outage. Call it before each record that must not be processed concurrently with
     /// another worker.
+    ///
+    /// A topic's consumer waits for two seconds at most. Then it gives back the rest of the delivery,
+    /// and returns false.
     pub async fn confirm(&self, delivery: &Delivery) -> bool {
-        self.keeper.outage.wait_out(|| self.keeper.send_all()).await.is_ok() && !delivery.is_lost()
+        let keeper = self.keeper(delivery);
+        let sent = self.unless_delayed(keeper.outage.wait_out(|| keeper.send_all())).await;
+        if sent.is_none() {
+            self.untried(delivery);
+            keeper.withdraw(delivery.claim);
+        }
+        matches!(sent, Some(Ok(()))) && !delivery.is_lost()
+    }
+
+    /// Waits for a call. `None` if this is a topic's consumer, and [`PARTITION_TIMEOUT`] has passed.
+    async fn unless_delayed<T>(&self, call: impl Future<Output = T>) -> Option<T> {
+        match self.source {
+            Source::Log(_) => Some(call.await),
+            Source::Topic(_) => runtime::timeout(PARTITION_TIMEOUT, call).await,
+        }
     }
 
     /// Fixes the size of later claims, as [`Consume::max_records`] does.
     pub fn set_max_records(&mut self, records: u32) {
-        self.settings.max_records = Some(records);
+        match &mut self.source {
+            Source::Log(claimant) => claimant.settings.max_records = Some(records),
+            Source::Topic(partitions) => partitions.set_max_records(records),
+        }
     }
 
     /// Ends the claim of a delivery and gives back all its unacknowledged records. Those from `untried_from` on don't
@@ -184,21 +252,24 @@ impl Consumer {
     /// # Errors
     /// The cluster refuses it, for another reason than a lost claim.
     pub async fn release(&mut self, delivery: &Delivery, untried_from: u64) -> Result<()> {
-        self.keeper.untried_from(delivery.claim, untried_from);
-        self.stop(delivery.claim);
-        self.keeper.outage.wait_out(|| self.keeper.release_claim(delivery.claim)).await
+        let keeper = self.keeper(delivery);
+        keeper.untried_from(delivery.claim, untried_from);
+        self.stop(delivery);
+        let release = keeper.outage.wait_out(|| keeper.release_claim(delivery.claim));
+        // The partition's task finishes a release that is delayed.
+        self.unless_delayed(release).await.unwrap_or(Ok(()))
     }
 
     /// Acknowledges records. It is sent within a moment; [`Self::flush`] waits for it.
     pub fn done(&self, delivery: &Delivery) {
-        self.keeper.done(delivery.claim, delivery.batch.offsets());
+        self.keeper(delivery).done(delivery.claim, delivery.batch.offsets());
     }
 
     /// Acknowledges some of the records of a delivery. For an ordered cursor, all before them are
     /// acknowledged too.
     pub fn done_with(&self, delivery: &Delivery, offsets: Range<u64>) {
         if !offsets.is_empty() {
-            self.keeper.done(delivery.claim, offsets);
+            self.keeper(delivery).done(delivery.claim, offsets);
         }
     }
 
@@ -208,33 +279,42 @@ impl Consumer {
         if offsets.is_empty() {
             return;
         }
-        self.keeper.back(delivery.claim, offsets, delay);
-        if matches!(self.work, Work::Ordered { .. }) {
-            self.stop(delivery.claim);
+        self.keeper(delivery).back(delivery.claim, offsets, delay);
+        if delivery.ordered {
+            self.stop(delivery);
         }
     }
 
     /// Declares that the program has not tried what is left of its newest delivery, so that
     /// [`Self::close`] does not count it as delivered.
     pub fn untried(&self, delivery: &Delivery) {
-        self.keeper.untried_from(delivery.claim, delivery.batch.offsets().start);
+        self.keeper(delivery).untried_from(delivery.claim, delivery.batch.offsets().start);
     }
 
     /// Stores up to 4 KiB of state with the cursor, for the next worker. It is stored together with the next
     /// acknowledgement.
     pub fn set_state(&mut self, delivery: &Delivery, state: impl Into<Bytes>) {
         self.state = state.into();
-        self.keeper.state(delivery.claim, self.state.clone());
+        self.keeper(delivery).state(delivery.claim, self.state.clone());
+        if let Source::Log(claimant) = &mut self.source {
+            claimant.state = self.state.clone();
+        }
     }
 
     /// Sends what is acknowledged, and then nothing more: when the lease expires, others may take over.
     /// For a worker that stops without giving its records back.
     pub async fn suspend(&mut self) {
-        // What does not arrive is handed out again, like all the rest.
-        if let Err(error) = self.keeper.flush().await {
-            tracing::debug!(%error, "not acknowledged");
+        if let Source::Topic(partitions) = &self.source {
+            partitions.abandon();
         }
-        self.keeper.forget_all();
+        let suspend = |keeper: Arc<Keeper>| async move {
+            // What does not arrive is handed out again, like all the rest.
+            if let Err(error) = keeper.flush().await {
+                tracing::debug!(%error, "not acknowledged");
+            }
+            keeper.forget_all();
+        };
+        futures::future::join_all(self.keepers().into_iter().map(suspend)).await;
     }
 
     /// Waits until everything is acknowledged, also through an outage.
@@ -243,7 +323,12 @@ impl Consumer {
     /// [`ClaimLost`](crate::ErrorKind::ClaimLost) if others have taken over: what was not acknowledged until then
     /// is theirs.
     pub async fn flush(&self) -> Result<()> {
-        self.keeper.outage.wait_out(|| self.keeper.flush()).await
+        match &self.source {
+            Source::Log(claimant) => {
+                claimant.keeper.outage.wait_out(|| claimant.keeper.flush()).await
+            }
+            Source::Topic(partitions) => partitions.flush().await,
+        }
     }
 
     /// Acknowledges what is done, and gives back the rest, so that others can take over at once. Records that
@@ -252,13 +337,12 @@ impl Consumer {
     /// # Errors
     /// The last acknowledgements did not arrive. The records come again when the lease expires.
     pub async fn close(mut self) -> Result<()> {
-        // The same attempt gets the same claim, which can then be given back.
-        if self.claiming
-            && let Err(error) = self.claim().await
-        {
-            tracing::debug!(%error, "a claim may stay until its lease is over");
-        }
-        let released = self.keeper.release().await;
+        let released = match &mut self.source {
+            Source::Log(claimant) => {
+                claimant.release().await.and_then(|()| claimant.keeper.check())
+            }
+            Source::Topic(partitions) => partitions.close().await,
+        };
         for (log, (id, sequence)) in self.producers {
             if sequence > 0 {
                 self.settings.client.end_in_background(&log, id, None).await;

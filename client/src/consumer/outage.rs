@@ -27,6 +27,10 @@ impl Outage {
         Self { ongoing: AtomicBool::new(false), report }
     }
 
+    pub(super) fn is_ongoing(&self) -> bool {
+        self.ongoing.load(Ordering::Relaxed)
+    }
+
     /// Notes the result of a call to the cluster.
     pub(super) fn note(&self, error: Option<&Error>) {
         let error = error.filter(|error| error.is_retryable());

@@ -1,10 +1,10 @@
 //! Appending and acknowledging in one step: the program's results, and dead letters.
 
-use std::{ops::Range, time::Duration};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use futures::future::BoxFuture;
 
-use super::{Consume, Consumer, Delivery, builder::Callback};
+use super::{Consume, Consumer, Delivery, TopicEvent, builder::Callback, keeper::Keeper};
 use crate::{
     append::{AppendPart, Appended},
     cursors::Acknowledgement,
@@ -31,45 +31,38 @@ impl Consumer {
     ) -> Result<Vec<Appended>> {
         // `Delivery::records` may have ended early, so the results may be incomplete.
         if let Some(why) = delivery.lost.why() {
-            self.keeper.forget(delivery.claim, why);
+            self.keeper(delivery).forget(delivery.claim, why);
             return Err(why.clone().with_effect(Effect::None));
         }
-        self.append_for(delivery.claim, delivery.batch.offsets(), parts).await
-    }
-
-    async fn append_for(
-        &mut self,
-        claim: u64,
-        done: Range<u64>,
-        parts: Vec<AppendPart>,
-    ) -> Result<Vec<Appended>> {
-        match self.try_append(claim, done.clone(), parts.clone()).await {
+        match self.try_append(delivery, parts.clone()).await {
             // A log forgets a producer after a quiet day, or earlier if it has too many.
             Err(error) if error.kind() == ErrorKind::ProducerUnknown => {
                 for part in &parts {
                     self.producers.remove(&part.log);
                 }
                 // If an earlier copy was appended, the acknowledgement is refused, and the results with it.
-                let again = self.try_append(claim, done, parts).await;
+                let again = self.try_append(delivery, parts).await;
                 again.map_err(|refusal| refusal.after_unknown(true, false))
             }
             appended => appended,
         }
     }
 
-    fn try_append(
-        &mut self,
-        claim: u64,
-        done: Range<u64>,
+    fn try_append<'a>(
+        &'a mut self,
+        delivery: &'a Delivery,
         mut parts: Vec<AppendPart>,
-    ) -> BoxFuture<'_, Result<Vec<Appended>>> {
+    ) -> BoxFuture<'a, Result<Vec<Appended>>> {
         Box::pin(async move {
-            if self.keeper.come_again(claim, &done) {
+            let keeper = self.keeper(delivery);
+            let claim = delivery.claim;
+            let done = delivery.batch.offsets();
+            if keeper.come_again(claim, &done) {
                 let message =
                     "these records come again, because they or earlier ones were given back";
                 return Err(Error::of(ErrorKind::ClaimLost, message));
             }
-            self.keeper.outage.wait_out(|| self.keeper.flush_states()).await?;
+            keeper.outage.wait_out(|| keeper.flush_states()).await?;
             // They are put back only if it is certain which sequence is next, which it is not if this future is dropped.
             let mut producers = Vec::with_capacity(parts.len());
             for part in &mut parts {
@@ -80,13 +73,13 @@ impl Consumer {
             }
             let acknowledgement = [Acknowledgement {
                 done: vec![done.clone()],
-                state: self.keeper.next_state(claim),
-                ..self.acknowledgement(claim)
+                state: keeper.next_state(claim),
+                ..renewal(&self.settings, delivery)
             }];
             let send =
                 || self.settings.client.append_and_acknowledge(parts.clone(), &acknowledgement);
-            let appended = self.keeper.outage.wait_out(send).await;
-            self.keeper.outage.note(None);
+            let appended = keeper.outage.wait_out(send).await;
+            keeper.outage.note(None);
             for (log, (id, sequence)) in producers {
                 match &appended {
                     Ok(_) => self.producers.insert(log, (id, sequence + 1)),
@@ -97,10 +90,10 @@ impl Consumer {
                 };
             }
             match &appended {
-                Ok(_) => self.keeper.was_done(claim, &done),
+                Ok(_) => keeper.was_done(claim, &done),
                 Err(error) if error.is_lost_claim() => {
-                    self.keeper.forget(claim, error);
-                    self.stop(claim);
+                    keeper.forget(claim, error);
+                    self.stop(delivery);
                 }
                 Err(_) => {}
             }
@@ -108,21 +101,12 @@ impl Consumer {
         })
     }
 
-    /// An acknowledgement that only renews the lease.
-    fn acknowledgement(&self, claim: u64) -> Acknowledgement {
-        Acknowledgement {
-            log: self.settings.log.clone(),
-            cursor: self.settings.cursor.clone(),
-            claim,
-            incarnation: Some(self.incarnation),
-            lease: Some(self.settings.claim.lease),
-            ..Acknowledgement::default()
-        }
-    }
-
     /// Reports that the record at `offset` has failed. If that was its last attempt ([`Consume::dead_letter`]), it is
     /// moved to the dead-letter log with `error`, and the move is returned. Otherwise it is given back, as by
     /// [`Self::give_back`].
+    ///
+    /// If a move takes a topic's consumer more than two seconds, it continues in the background. The
+    /// result is `None` then, and the delivery's later records come again.
     ///
     /// # Errors
     /// - [`Invalid`](ErrorKind::Invalid) if the delivery has no such record
@@ -138,68 +122,82 @@ impl Consumer {
             return Err(Error::invalid(format!("the delivery has no record at offset {offset}")));
         }
         let (attempts, one) = (delivery.attempts(offset), offset..offset + 1);
+        let keeper = self.keeper(delivery);
         // On an ordered cursor, a move would also acknowledge an earlier record that was given back.
-        let can_move = !delivery.is_lost() && !self.keeper.come_again(delivery.claim, &one);
-        match &self.settings.dead_letter {
-            Some((after, log)) if attempts >= *after && can_move => {
-                let letter =
-                    DeadLetter { offset, log: log.clone(), attempts, error: error.to_owned() };
-                self.move_dead_letter(delivery, &letter).await?;
-                Ok(Some(letter))
+        let can_move = !delivery.is_lost() && !keeper.come_again(delivery.claim, &one);
+        if let Some((after, log)) = &self.settings.dead_letter
+            && attempts >= *after
+            && can_move
+        {
+            let letter = DeadLetter { offset, log: log.clone(), attempts, error: error.to_owned() };
+            let settings = self.settings.clone();
+            let failed = delivery.clone();
+            let mover = keeper.clone();
+            let mut moving = Box::pin(async move {
+                move_dead_letter(&settings, &mover, &failed, &letter).await.map(|()| letter)
+            });
+            if let Some(moved) = self.unless_delayed(&mut moving).await {
+                return moved.map(Some);
             }
-            _ => {
-                self.give_back(delivery, one, delay);
-                Ok(None)
-            }
+            keeper.withdraw_after(delivery.claim, offset, moving);
+            return Ok(None);
         }
+        self.give_back(delivery, one, delay);
+        Ok(None)
     }
 
     /// How many records this worker has moved to the dead-letter log.
     #[must_use]
     pub fn dead_letters(&self) -> u64 {
-        self.dead_letters
+        self.keepers().iter().map(|keeper| keeper.dead_letters.load(Ordering::Relaxed)).sum()
     }
+}
 
-    async fn move_dead_letter(&mut self, delivery: &Delivery, letter: &DeadLetter) -> Result<()> {
-        let (outage, claim) = (&self.keeper.outage, self.acknowledgement(delivery.claim));
-        outage.wait_out(|| self.keeper.flush_states()).await?;
-        let send = || self.settings.client.move_dead_letter(&claim, &delivery.batch, letter);
-        let moved = outage.wait_out(send).await;
-        outage.note(None);
-        if let Err(error) = &moved
-            && error.is_lost_claim()
-        {
-            self.keeper.forget(delivery.claim, error);
-            self.stop(delivery.claim);
+/// Moves a record of `delivery` to the dead-letter log, also through an outage, and reports it.
+pub(super) async fn move_dead_letter(
+    settings: &Consume,
+    keeper: &Keeper,
+    delivery: &Delivery,
+    letter: &DeadLetter,
+) -> Result<()> {
+    let Consume { client, cursor, .. } = settings;
+    let claim = renewal(settings, delivery);
+    keeper.outage.wait_out(|| keeper.flush_states()).await?;
+    let send = || async {
+        match settings.is_topic {
+            true => client.move_dead_letter_in_steps(&claim, &delivery.batch, letter).await,
+            false => client.move_dead_letter(&claim, &delivery.batch, letter).await,
         }
-        moved?;
-        let DeadLetter { offset, attempts, log: target, error } = letter;
-        self.keeper.was_done(delivery.claim, &(*offset..offset + 1));
-        self.dead_letters += 1;
-        let Consume { log, cursor, on_dead_letter, .. } = &self.settings;
-        tracing::warn!(log, cursor, offset, attempts, error, "a record was moved to {target}");
-        if let Some(Callback(report)) = on_dead_letter {
-            report(letter);
-        }
-        Ok(())
+    };
+    let moved = keeper.outage.wait_out(send).await;
+    keeper.outage.note(None);
+    if let Err(error) = &moved
+        && error.is_lost_claim()
+    {
+        keeper.forget(delivery.claim, error);
     }
+    moved?;
+    let DeadLetter { offset, attempts, log: target, error } = letter;
+    keeper.was_done(delivery.claim, &(*offset..offset + 1));
+    keeper.dead_letters.fetch_add(1, Ordering::Relaxed);
+    let log = delivery.log();
+    tracing::warn!(log, cursor, offset, attempts, error, "a record was moved to {target}");
+    if let Some(Callback(report)) = &settings.on_dead_letter {
+        report(letter);
+    }
+    let partition = delivery.partition();
+    settings.report(&TopicEvent::DeadLetter { partition, letter: letter.clone() });
+    Ok(())
+}
 
-    /// Moves the first record of [`Self::burying`] to the dead letters, and returns the others.
-    pub(super) async fn bury(&mut self) -> Result<Option<Delivery>> {
-        let (Some(mut delivery), Some((_, log))) =
-            (self.burying.clone(), &self.settings.dead_letter)
-        else {
-            return Ok(None);
-        };
-        let first = delivery.batch.offsets().start;
-        let letter = DeadLetter::unacknowledged(first, log, delivery.deliveries);
-        if let Err(error) = self.move_dead_letter(&delivery, &letter).await {
-            self.burying.take_if(|_| error.is_lost_claim());
-            return Err(error);
-        }
-        self.burying = None;
-        delivery.batch.hide_before(first + 1);
-        delivery.deliveries = 1;
-        Ok((!delivery.batch.offsets().is_empty()).then_some(delivery))
+/// An acknowledgement that only renews the lease.
+fn renewal(settings: &Consume, delivery: &Delivery) -> Acknowledgement {
+    Acknowledgement {
+        log: delivery.log().to_owned(),
+        cursor: settings.cursor.clone(),
+        claim: delivery.claim,
+        incarnation: Some(delivery.origin.incarnation),
+        lease: Some(settings.claim.lease),
+        ..Acknowledgement::default()
     }
 }

@@ -1,8 +1,8 @@
 //! Claiming records, and reading those that were claimed.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use super::{Consume, Consumer, Delivery};
+use super::{Consume, Delivery, Origin, claimant::Claimant};
 use crate::{
     consistency::Consistency,
     cursors::{Claimed, CursorMode, Handed},
@@ -19,6 +19,9 @@ const SUSPECTS: u64 = 1000;
 
 /// Longest pause before another attempt to get records. New records end it.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
+
+/// The same while another worker holds a partition that it should hand over.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for something to do. `retry`: when there may be something at the earliest.
 fn poll_interval(retry: Option<Duration>) -> Duration {
@@ -52,13 +55,14 @@ pub(super) enum Work {
     },
 }
 
-impl Consumer {
+impl Claimant {
     pub(super) async fn claim(&mut self) -> Result<Claimed> {
         self.settings.claim.max_records = self.settings.max_records.unwrap_or(self.size.get());
         let Consume { client, log, cursor, claim, .. } = &self.settings;
         self.claiming = true;
-        let claimed =
-            client.claim_limited(log, cursor, claim, self.settings.max_deliveries()).await;
+        // A limit tells the cluster that the log and its dead letters must stay in one group.
+        let limit = if self.settings.is_topic { 0 } else { self.settings.max_deliveries() };
+        let claimed = client.claim_limited(log, cursor, claim, limit).await;
         self.claiming = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
         let claimed = claimed?;
         self.keeper.outage.note(None);
@@ -81,15 +85,18 @@ impl Consumer {
             self.size.idle();
             return Ok(false);
         };
-        self.incarnation = claimed.incarnation;
+        self.origin = Arc::new(Origin {
+            log: self.settings.log.clone(),
+            partition: self.origin.partition,
+            incarnation: claimed.incarnation,
+        });
         let Consume { client, log, .. } = &self.settings;
         self.work = match first.to_offset {
             None => {
                 let consistency = Consistency::eventual().at_least(claimed.position.clone());
                 let tail = client.tail(log).from_offset(first.from_offset).consistency(consistency);
                 let tail = tail.incarnation(claimed.incarnation).on_trimmed(OnTrimmed::Skip);
-                let is_last =
-                    first.deliveries > 1 && first.deliveries == self.settings.max_deliveries();
+                let is_last = self.is_last(first);
                 Work::Ordered {
                     claim,
                     tailer: Box::new(tail.resume_timeout(None).open().await?),
@@ -112,6 +119,11 @@ impl Consumer {
         Ok(true)
     }
 
+    /// Whether the first of these records has failed before, and has no further attempt.
+    fn is_last(&self, handed: &Handed) -> bool {
+        handed.deliveries > 1 && handed.deliveries == self.settings.max_deliveries()
+    }
+
     /// Goes on with another claim.
     pub(super) fn stop(&mut self, lost: u64) {
         if matches!(&self.work, Work::Ordered { claim, .. } | Work::Shared { claim, .. } if *claim == lost)
@@ -130,8 +142,20 @@ impl Consumer {
             Work::None => {
                 // What is done must not be handed out again.
                 self.keeper.flush().await?;
+                self.turn = None;
+                let turn = match &self.turns {
+                    Some(turns) if !self.keeper.outage.is_ongoing() => Some(turns.take().await),
+                    _ => None,
+                };
                 let claimed = self.claim().await?;
-                let (next, retry) = (claimed.next_offset, claimed.retry_after);
+                let is_last = claimed.handed.first().is_some_and(|first| self.is_last(first));
+                let lease = self.settings.claim.lease;
+                self.turn = turn.filter(|_| is_last).inspect(|turn| turn.extend(lease));
+                let next = claimed.next_offset;
+                let retry = match claimed.holder {
+                    Some(_) if self.settings.is_topic => Some(HANDOVER_INTERVAL),
+                    _ => claimed.retry_after,
+                };
                 if !self.begin(claimed).await? {
                     match self.settings.mode {
                         // Another worker holds the cursor, or a redelivery delay is running, so new records change
@@ -157,12 +181,24 @@ impl Consumer {
                 if start < *suspects_end {
                     self.keeper.outage.wait_out(|| self.keeper.flush()).await?;
                     batch.hide_from(start + 1);
+                } else if self.settings.is_topic {
+                    // A long delivery would delay the other partitions, and a handover.
+                    let most = self.settings.max_records.unwrap_or(self.size.get());
+                    batch.hide_from(batch.offsets().end.min(start + u64::from(most)));
                 }
                 rest.hide_before(batch.offsets().end);
                 unread.take_if(|rest| rest.offsets().is_empty());
                 let deliveries = if start == *first { *deliveries } else { 1 };
                 let (claim, lost) = (*claim, self.keeper.flag(*claim));
-                return Ok(Some(Delivery { batch, deliveries, claim, ordered: true, lost }));
+                return Ok(Some(Delivery {
+                    batch,
+                    deliveries,
+                    claim,
+                    ordered: true,
+                    lost,
+                    origin: self.origin.clone(),
+                    state: self.state.clone(),
+                }));
             }
             Work::Shared { claim, position, handed, reader, delivered } => {
                 let lost = self.keeper.flag(*claim);
@@ -181,7 +217,12 @@ impl Consumer {
                     let at_least = Consistency::eventual().at_least(position.clone());
                     let read = self.settings.client.read(&self.settings.log);
                     let read = read.from_offset(next.from_offset).to_offset(end);
-                    match read.consistency(at_least).incarnation(self.incarnation).open().await {
+                    match read
+                        .consistency(at_least)
+                        .incarnation(self.origin.incarnation)
+                        .open()
+                        .await
+                    {
                         Ok(open) => {
                             *reader = Some((Box::new(open), *next));
                             handed.pop_front();
@@ -217,6 +258,8 @@ impl Consumer {
                             claim,
                             ordered: false,
                             lost,
+                            origin: self.origin.clone(),
+                            state: self.state.clone(),
                         }));
                     }
                     Ok(None) => *reader = None,

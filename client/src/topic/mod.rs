@@ -28,8 +28,12 @@
 //! | `find`, `list`, `lag` | reading topics, their partitions and their consumer groups |
 //! | `create`, `configure`, `delete` | changing topics |
 //! | `missing` | whether a missing partition is lost, or has yet to be created |
+//! | `producer`, `append`, `assignment`, `available` | producing by key; the single calls of workers; their lookup |
 //! | `partitioner`, `keys` | where a key is sent; where its rows are |
 
+mod append;
+mod assignment;
+mod available;
 mod cleanup;
 mod configure;
 mod create;
@@ -46,8 +50,11 @@ mod missing;
 mod partitioner;
 mod permission;
 mod prefix;
+mod producer;
 pub mod settings;
 
+pub use assignment::{Assignment, Candidate};
+pub(crate) use available::REFRESH_INTERVAL;
 pub use configure::{Change, Edit, Operation};
 pub use create::Grown;
 pub use definition::{Topic, check_count, check_index, check_name};
@@ -59,6 +66,7 @@ pub use lag::{GroupLag, Lag, PartitionLag};
 pub use list::{Listed, Listing};
 pub use partitioner::partition_for;
 pub use prefix::PrefixDeletion;
+pub use producer::{Sent, TopicProducer, split_by_key};
 pub use quorate_proto::topics::{MAX_PARTITIONS, log_name};
 pub use settings::Settings;
 
