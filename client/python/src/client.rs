@@ -12,7 +12,9 @@ use std::{
 use pyo3::prelude::*;
 use quorate_client::{
     AckLevel, AppendOptions, Consistency, CursorHold, Error, Level, LogOptions, OnTrimmed, Read,
-    Tail, table::TableOptions,
+    Tail,
+    table::TableOptions,
+    topic::{Settings, Topic, TopicError},
 };
 
 use crate::{
@@ -30,6 +32,7 @@ use crate::{
     producer::Producer,
     session::Session,
     table::{self, RowLimits, Table},
+    topic_producer::TopicProducer,
     work::{Append, Work, add},
 };
 
@@ -279,6 +282,29 @@ impl Client {
         Ok(producer)
     }
 
+    fn create_topic(
+        &self,
+        py: Python<'_>,
+        name: String,
+        partitions: Number,
+        if_absent: bool,
+    ) -> PyResult<Pending> {
+        let topic = Topic::new(&name, count("partitions", partitions)?, Settings::default());
+        self.call(py, |client| async move {
+            match client.topics().create(&topic).await {
+                Ok(_) => Ok(true),
+                Err(TopicError::Exists(_)) if if_absent => Ok(false),
+                Err(error) => Err(error.into()),
+            }
+        })
+    }
+
+    fn topic_producer(&self, topic: String) -> PyResult<TopicProducer> {
+        let (producer, opening) = TopicProducer::new(self.sdk()?.clone(), topic);
+        add(&self.work.get()?.topic_producers, &opening);
+        Ok(producer)
+    }
+
     fn end_producer(
         &self,
         py: Python<'_>,
@@ -372,11 +398,16 @@ impl Client {
         max_records: Option<Number>,
         dead_letter: Option<(Number, String)>,
         start: Place,
+        is_topic: bool,
     ) -> PyResult<Consumer> {
         if lease.0 < MIN_LEASE {
             return Err(Failure::Invalid("a lease is at least a second".to_owned()).into());
         }
-        let mut consume = self.sdk()?.consume(log, cursor).worker(worker).lease(lease.0);
+        let consume = match is_topic {
+            true => self.sdk()?.consume_topic(log, cursor),
+            false => self.sdk()?.consume(log, cursor),
+        };
+        let mut consume = consume.worker(worker).lease(lease.0);
         consume = consume.start_at(start.0);
         if let Some(records) = max_records {
             consume = consume.max_records(count("max_records", records)?);
@@ -388,6 +419,7 @@ impl Client {
             consume = consume.dead_letter(count("the number of deliveries", after)?, &log);
         }
         let (consumer, shared) = Consumer::new(consume, !shared, self.sdk()?.timeout());
+        shared.state().is_topic = is_topic;
         add(&self.work.get()?.consumers, &shared);
         Ok(consumer)
     }

@@ -11,7 +11,7 @@
 //! | `pending`, `event_loop` | results on their way, to threads that block and to asyncio |
 //! | `client`, `work` | the client and its single calls; what it delivers before it closes |
 //! | `claims` | plain claims and acknowledgements |
-//! | `producer`, `feed`, `consumer`, `session`, `merged`, `outbox`, `table` | what a client opens |
+//! | `producer`, `topic_producer`, `feed`, `consumer`, `session`, `merged`, `outbox`, `table` | what a client opens |
 //! | `record`, `packing`, `arguments` | from Python's values to the SDK's |
 //! | `results`, `batch`, `failure` | from the SDK's values and errors to Python's |
 //! | `log` | the SDK's log, for Python's `logging` |
@@ -35,6 +35,7 @@ mod record;
 mod results;
 mod session;
 mod table;
+mod topic_producer;
 mod work;
 
 /// See the [crate].
@@ -56,6 +57,7 @@ mod _native {
         results::{Appended, Position},
         session::Session,
         table::{Cache, Stream, Table},
+        topic_producer::TopicProducer,
     };
 
     #[pymodule_init]

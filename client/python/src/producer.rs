@@ -195,6 +195,10 @@ pub struct Ticket {
 }
 
 impl Ticket {
+    pub fn plain(ticket: AppendTicket) -> Self {
+        Self::new(Answer::Plain(ticket))
+    }
+
     fn new(ticket: Answer) -> Self {
         Self { accepted: Owned::new(Mutex::new(Some(ticket))), asked: OnceLock::new() }
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, Weak, atomic::AtomicBool};
 
 use tokio::sync::watch;
 
-use crate::{consumer, producer::Opening};
+use crate::{consumer, producer::Opening, topic_producer};
 
 /// What a client has to deliver before it is closed. Shared with its variants.
 #[derive(Default)]
@@ -13,6 +13,7 @@ pub struct Work {
     /// The number of appends in flight.
     appends: watch::Sender<usize>,
     pub producers: Mutex<Vec<Weak<Opening>>>,
+    pub topic_producers: Mutex<Vec<Weak<topic_producer::Opening>>>,
     pub consumers: Mutex<Vec<Weak<consumer::Shared>>>,
 }
 
@@ -49,6 +50,12 @@ impl Work {
         // It fails only without a sender, and `self` is one.
         let _ = self.appends.subscribe().wait_for(|appends| *appends == 0).await;
         let producers = self.producers.lock().expect("nothing panics while holding it").clone();
+        for producer in producers.iter().filter_map(Weak::upgrade) {
+            // The tickets have the errors.
+            let _ = producer.close().await;
+        }
+        let producers =
+            self.topic_producers.lock().expect("nothing panics while holding it").clone();
         for producer in producers.iter().filter_map(Weak::upgrade) {
             // The tickets have the errors.
             let _ = producer.close().await;

@@ -1,6 +1,10 @@
 //! A delivery, as Python sees it.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use pyo3::prelude::*;
 use quorate_client::{AppendOptions, AppendPart, Missed};
@@ -85,6 +89,21 @@ impl Delivery {
     }
 
     #[getter]
+    fn partition(&self) -> u32 {
+        self.work.delivery.partition()
+    }
+
+    #[getter]
+    fn log(&self) -> &str {
+        self.work.delivery.log()
+    }
+
+    #[getter]
+    fn state(&self) -> &[u8] {
+        self.work.delivery.state()
+    }
+
+    #[getter]
     fn lost(&self) -> PyResult<bool> {
         self.shared()?;
         Ok(self.work.delivery.is_lost())
@@ -104,7 +123,8 @@ impl Delivery {
         let Ok(shared) = self.shared() else { return true };
         let lost = self.work.delivery.is_lost();
         let state = shared.state();
-        !lost && (state.round == round || record.get().offset() < state.returned)
+        let is_back = record.get().offset() >= self.work.returned.load(Ordering::Relaxed);
+        !lost && !is_back && (state.round == round || record.get().offset() < state.returned)
     }
 
     fn attempts(&self, record: &Bound<'_, ReadRecord>) -> PyResult<u32> {

@@ -136,6 +136,11 @@ impl Consumer {
     }
 
     #[getter]
+    fn partitions(&self) -> PyResult<Vec<u32>> {
+        Ok(self.0.get()?.state().partitions.clone())
+    }
+
+    #[getter]
     fn dead_letters(&self) -> PyResult<u64> {
         Ok(self.0.get()?.state().dead_letters)
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use pyo3::prelude::*;
-use quorate_client::{AppendPart, Appended, Consume, DeadLetter, Missed};
+use quorate_client::{AppendPart, Appended, Consume, DeadLetter, Missed, TopicEvent};
 use tokio::sync::watch;
 
 use super::state::{Arrived, Report, State, Word, Work};
@@ -51,6 +51,14 @@ pub struct Shared {
 impl Shared {
     pub fn new(plan: Consume, ordered: bool, timeout: Duration) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
+            let sharing = this.clone();
+            let plan = plan.on_topic_event(move |event| {
+                if let TopicEvent::Assigned { partitions, .. } = event
+                    && let Some(this) = sharing.upgrade()
+                {
+                    this.state().partitions.clone_from(partitions);
+                }
+            });
             let this = this.clone();
             let report = move |report| {
                 if let Some(this) = this.upgrade() {
@@ -155,7 +163,9 @@ impl Shared {
 
     /// Makes sure that Python's reports are forwarded soon.
     pub async fn hear(&self) {
-        match tokio::time::timeout(SOON, self.stage.lock()).await {
+        // A topic's claims run in tasks of their own, and its next delivery waits for the report.
+        let delay = if self.state().is_topic { Duration::ZERO } else { SOON };
+        match tokio::time::timeout(delay, self.stage.lock()).await {
             Ok(mut stage) => self.tell(&mut stage),
             Err(_) => drop(self.enter().await),
         }
@@ -201,7 +211,8 @@ impl Shared {
         self.update(|state| {
             let is_return = |(_, word): &(_, Word)| matches!(word, Word::Back(..));
             // An ordered cursor gets records back, so those that follow come again.
-            let again = self.ordered && next.is_ok() && state.said.iter().any(is_return);
+            let again =
+                self.ordered && !state.is_topic && next.is_ok() && state.said.iter().any(is_return);
             if let Ok(arrived) = &mut next {
                 arrived.work.round = state.round;
             }

@@ -4,7 +4,10 @@
 use std::{
     collections::VecDeque,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -30,6 +33,8 @@ pub struct Work {
     pub appended: AtomicBool,
     /// That of [`State`] when it came.
     pub round: u64,
+    /// In a topic, the first record that was given back.
+    pub returned: AtomicU64,
 }
 
 impl Work {
@@ -65,7 +70,13 @@ impl Arrived {
         let records = Decoded::of(&delivery.batch)?;
         let open = Mutex::new(vec![delivery.batch.offsets()]);
         Ok(Self {
-            work: Work { delivery, open, appended: AtomicBool::new(false), round: 0 },
+            work: Work {
+                delivery,
+                open,
+                appended: AtomicBool::new(false),
+                round: 0,
+                returned: AtomicU64::new(u64::MAX),
+            },
             records,
         })
     }
@@ -117,6 +128,10 @@ pub struct State {
     pub round: u64,
     /// The first record that it got back last.
     pub returned: u64,
+    /// A partition has one delivery at a time, so a topic needs no rounds.
+    pub is_topic: bool,
+    /// The partitions that are assigned to this worker.
+    pub partitions: Vec<u32>,
 }
 
 impl State {
@@ -126,6 +141,10 @@ impl State {
         let is_current = work.round == self.round;
         match word {
             Word::Done(offsets) => is_current || offsets.end <= self.returned,
+            Word::Back(offsets, _) if self.is_topic => {
+                work.returned.fetch_min(offsets.start, Ordering::Relaxed);
+                true
+            }
             Word::Back(offsets, _) if is_current => {
                 self.round += 1;
                 self.returned = offsets.start;

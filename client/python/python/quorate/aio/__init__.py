@@ -9,6 +9,7 @@ from ._reader import Reader
 from ._rows import Follower, Scanner
 from ._session import Session
 from ._table import Cache, Table
+from ._topic_producer import Sent, TopicProducer
 
 __all__ = [
     "Cache",
@@ -20,10 +21,12 @@ __all__ = [
     "Producer",
     "Reader",
     "Scanner",
+    "Sent",
     "Session",
     "Staged",
     "Table",
     "Ticket",
+    "TopicProducer",
     "View",
     "connect",
 ]

@@ -41,6 +41,21 @@ class Delivery:
         return self._delivery.lost
 
     @property
+    def partition(self) -> int:
+        """The partition that the records come from; 0 unless the consumer is a topic's."""
+        return self._delivery.partition
+
+    @property
+    def log(self) -> str:
+        """The log that the records come from."""
+        return self._delivery.log
+
+    @property
+    def state(self) -> bytes:
+        """The state of that log's cursor before this delivery: see `set_state`."""
+        return self._delivery.state
+
+    @property
     def batch(self) -> Batch:
         """All the records, even if the claim is lost."""
         return self._delivery.batch
@@ -186,6 +201,11 @@ class Consumer:
                 raise StopAsyncIteration
             await wait(more)
         return Delivery(delivery, self._reports)
+
+    @property
+    def partitions(self) -> list[int]:
+        """This worker's share of a topic. It shows a change after about two seconds, and is empty for a log."""
+        return self._consumer.partitions
 
     @property
     def dead_letters(self) -> int:

@@ -19,6 +19,7 @@ from ._merged import View
 from ._outbox import Outbox
 from ._reports import Reports
 from ._session import Session
+from ._topic_producer import TopicProducer
 from ._wait import settle, wait
 
 
@@ -153,7 +154,47 @@ class Client(Calls):
         Callbacks run in the thread or task that waits for the consumer or for a call of a delivery, and their
         exceptions are raised there.
         """
-        consumer = self._client.consume(log, cursor, shared, worker, lease, max_records, dead_letter, start)
+        consumer = self._client.consume(log, cursor, shared, worker, lease, max_records, dead_letter, start, False)
+        callbacks = Reports(consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage)
+        return Consumer(consumer, callbacks)
+
+    def create_topic(self, name: str, *, partitions: int = 1, if_absent: bool = False) -> bool:
+        """Creates a topic, and returns whether it is new. With `if_absent`, an existing one stays as it is."""
+        return wait(self._client.create_topic(name, partitions, if_absent))
+
+    def topic_producer(self, topic: str) -> TopicProducer:
+        """Returns a producer that appends each record to its key's partition."""
+        return TopicProducer(self._client.topic_producer(topic))
+
+    def consume_topic(
+        self,
+        topic: str,
+        cursor: str,
+        *,
+        worker: str = "",
+        lease: float = 30.0,
+        max_records: int | None = None,
+        dead_letter: tuple[int, str] | None = None,
+        start: Literal["oldest", "end"] = "oldest",
+        on_dead_letter: Callable[[DeadLetter], object] | None = None,
+        on_missed: Callable[[Missed], object] | None = None,
+        on_outage: Callable[[Error | None], object] | None = None,
+    ) -> Consumer:
+        """Works on the records of a topic, in order for each key. Workers with one cursor name share its partitions.
+
+        A partition's next delivery comes only when the previous one is acknowledged or given back, so a program may
+        work on all its deliveries concurrently. If a claim is lost, `Delivery.lost` shows it and the loop continues.
+
+        >>> done = client.append("orders", "tea")
+        >>> with client.consume_topic("orders", "billing") as deliveries:
+        ...     delivery = next(deliveries)
+        ...     print(delivery.partition, delivery.batch.values())
+        ...     delivery.done()
+        0 [b'tea']
+
+        The options are those of `consume`. The dead-letter log may be in any group.
+        """
+        consumer = self._client.consume(topic, cursor, False, worker, lease, max_records, dead_letter, start, True)
         callbacks = Reports(consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage)
         return Consumer(consumer, callbacks)
 
