@@ -106,6 +106,8 @@ pub enum Workload {
     Sites,
     /// A Kafka topic with a consumer group, a compacted topic, a table, and a queue with dead letters.
     Application,
+    /// A topic that is written by key, and workers that share its partitions, stop and die.
+    Keys,
 }
 
 impl Workload {
@@ -153,8 +155,8 @@ impl Workload {
         let mix = match self {
             Self::Sites => return None,
             Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
-            // These run next to its own clients, because the checks of every run watch appends.
-            Self::Application => Mix { producers: 3, readers: 1, ..none },
+            // These run next to their own clients, because the checks of every run watch appends.
+            Self::Application | Self::Keys => Mix { producers: 3, readers: 1, ..none },
             Self::Idempotent => Mix { producers: writers, ..none },
             Self::ExpectedOffset => Mix { plain: writers, expect_one_in: 1, ..none },
             Self::Fencing => Mix { fenced: writers, ..none },

@@ -15,6 +15,7 @@ use super::{
     application::Application,
     archive::ArchiveLoad,
     groups::GroupsLoad,
+    keys::KeysLoad,
     kinds::{Clients, Workload},
     sites::{self, SitesLoad},
 };
@@ -67,6 +68,7 @@ pub struct Loads {
     /// Final operations end these clients themselves.
     pub archive: Mutex<Option<ArchiveLoad>>,
     direct: Mutex<Option<DirectLoad>>,
+    keys: Mutex<Option<KeysLoad>>,
     sites: Mutex<Option<SitesLoad>>,
 }
 
@@ -81,6 +83,10 @@ impl Loads {
         let mut application = None;
         if clients.workload.contains(&Workload::Application) {
             application = Some(Mutex::new(Application::start(world).await?));
+        }
+        let mut keys = None;
+        if clients.workload.contains(&Workload::Keys) {
+            keys = Some(KeysLoad::start(world, 0).await?);
         }
         let mut logs = Vec::new();
         let mut direct = None;
@@ -129,6 +135,7 @@ impl Loads {
             logs,
             archive: Mutex::new(archive),
             direct: Mutex::new(direct),
+            keys: Mutex::new(keys),
             sites: Mutex::new(sites),
         })
     }
@@ -142,6 +149,9 @@ impl Loads {
     pub async fn until_served(&self, world: &World) -> Result<()> {
         if let Some(application) = &self.application {
             application.lock().await.until_served().await?;
+        }
+        if let Some(keys) = &*self.keys.lock().await {
+            keys.until_served().await?;
         }
         if self.direct.lock().await.is_some() || self.archive.lock().await.is_some() {
             progress(&world.recorder, 5).await?;
@@ -164,6 +174,10 @@ impl Loads {
         forks: BTreeMap<String, Fork>,
     ) -> Result<()> {
         self.begin_era(world, handover, forks).await?;
+        if let Some(keys) = &mut *self.keys.lock().await {
+            // Its topic is not mirrored, so the new site gets a new one.
+            *keys = KeysLoad::start(world, handover.to).await?;
+        }
         if let Some(application) = &self.application {
             application.lock().await.move_to(world, handover.to, handover.may_lose_since).await?;
         }
@@ -226,6 +240,9 @@ impl Loads {
         }
         if let Some(archive) = self.archive.lock().await.take() {
             archive.stop().await?;
+        }
+        if let Some(keys) = self.keys.lock().await.take() {
+            keys.stop().await?;
         }
         if let Some(sites) = self.sites.lock().await.take() {
             sites.stop(world).await?;

@@ -22,6 +22,7 @@ pub mod archive;
 mod expiry;
 pub mod groups;
 mod kafka;
+mod keys;
 pub mod kinds;
 mod limited;
 pub mod loads;
