@@ -103,26 +103,9 @@ pub struct AppendArgs {
     #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
     #[arg(hide_possible_values = true)]
     pub ack: Acknowledge,
-    /// How the input is divided into records
-    #[arg(long, value_enum, default_value_t)]
-    pub format: Framing,
-    /// Split each record at the first occurrence of this text: the key is before it, the value after
-    /// it. \t is a tab; \n, \r, \0, \\ and \xNN work too
-    #[arg(long, value_name = "TEXT", value_parser = parse_separator)]
-    pub key_separator: Option<Separator>,
-    /// Read JSON documents, and take each key from this field, a string or a number. customer.id is a
-    /// nested field. With --format csv, the name of a column
-    #[arg(long, value_name = "NAME", conflicts_with = "key_separator")]
-    pub key_field: Option<KeyField>,
-    /// Add this header to each record; can be repeated
-    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = super::table::parse_header)]
-    pub headers: Vec<(String, Bytes)>,
-    /// How CSV is read.
+    /// How the input becomes records.
     #[command(flatten)]
-    pub csv: CsvArgs,
-    /// The text encoding of the input
-    #[arg(long, value_enum, default_value_t)]
-    pub encoding: Encoding,
+    pub input: InputArgs,
     /// Resume an interrupted append, or choose the id for a new one: 32 hex digits, unique to this
     /// input (see below)
     #[arg(long, value_name = "HEX", value_parser = parse_producer_id)]
@@ -162,6 +145,60 @@ pub struct AppendArgs {
     /// records may be appended a second time
     #[arg(long, requires = "outbox")]
     pub outbox_recover: bool,
+}
+
+/// How a file becomes records.
+#[derive(Debug, Args)]
+pub struct InputArgs {
+    /// How the input is divided into records
+    #[arg(long, value_enum, default_value_t)]
+    pub format: Framing,
+    /// Split each record at the first occurrence of this text: the key is before it, the value after
+    /// it. \t is a tab; \n, \r, \0, \\ and \xNN work too
+    #[arg(long, value_name = "TEXT", value_parser = parse_separator)]
+    pub key_separator: Option<Separator>,
+    /// Read JSON documents, and take each key from this field, a string or a number. customer.id is a
+    /// nested field. With --format csv, the name of a column
+    #[arg(long, value_name = "NAME", conflicts_with = "key_separator")]
+    pub key_field: Option<KeyField>,
+    /// Add this header to each record; can be repeated
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = super::table::parse_header)]
+    pub headers: Vec<(String, Bytes)>,
+    /// How CSV is read.
+    #[command(flatten)]
+    pub csv: CsvArgs,
+    /// The text encoding of the input
+    #[arg(long, value_enum, default_value_t)]
+    pub encoding: Encoding,
+}
+
+const PRODUCE_HELP: &str = "\
+Examples:
+  echo 'ada:placed' | quorate topic produce orders --key-separator :
+  quorate topic produce orders orders.json --key-field customer
+  quorate topic produce stock stock.csv --format csv --key-field article
+
+Keys map to partitions as in Kafka's Java client, and each key's records stay in order. Records \
+without a key go to each partition in turn. The input is read as by quorate append.
+
+A run that fails or is interrupted can't be resumed. It reports how many records at the start of \
+the input are complete; some partitions may also have later ones.";
+
+/// Append each record of a file or of stdin to its key's partition.
+#[derive(Debug, Args)]
+#[command(after_help = PRODUCE_HELP)]
+pub struct ProduceArgs {
+    /// The topic
+    pub topic: String,
+    /// The file to append; - is stdin
+    #[arg(default_value = "-")]
+    pub file: PathBuf,
+    /// When a record counts as appended
+    #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
+    pub ack: Acknowledge,
+    /// How the input becomes records.
+    #[command(flatten)]
+    pub input: InputArgs,
 }
 
 fn parse_producer_id(text: &str) -> Result<[u8; 16], String> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, Args};
 use quorate_kit::output::{records::Show, units};
 
 use super::Place;
@@ -32,6 +32,30 @@ cluster.
 After SIGTERM or Ctrl-C, no new command starts. When --grace has passed, or on a second signal, \
 each running command's process group gets SIGTERM, and SIGKILL 3 s later. Unfinished records are \
 then released to other workers.";
+
+pub(super) const TOPIC_HELP: &str = "\
+Examples:
+  quorate topic consume orders --cursor billing
+  quorate topic consume orders --cursor billing --concurrency 4 -- ./bill.sh {}
+  quorate topic consume orders --cursor billing --dead-letter orders-failed -- ./bill.sh {}
+
+Workers with the same cursor share the partitions evenly, and rebalance when one joins or stops. \
+Each partition is processed in order, and so is each key. A record that fails holds up only its \
+own partition.
+
+Commands run as with quorate consume, and also get QUORATE_RECORD_PARTITION.";
+
+/// Words an option of `quorate consume` for `quorate topic consume`.
+pub(super) fn for_topic(arg: Arg) -> Arg {
+    match arg.get_id().as_str() {
+        "log" => arg.value_name("TOPIC").help("The topic"),
+        "start" => arg.help("Where a new cursor begins: oldest, end, or a time (10m, 08:30)"),
+        "dead_letter" => arg.help("Move a record that failed too often to this log, in any group"),
+        "concurrency" => arg.help("Run this many commands at once, each for another partition"),
+        "shared" | "claim_size" => arg.hide(true),
+        _ => arg,
+    }
+}
 
 /// Process the records of a log, and track progress with a cursor.
 #[derive(Debug, Args)]
@@ -99,7 +123,8 @@ pub struct ConsumeArgs {
     Each dead letter is appended to its log as a new record, without the dead-letter headers, so \
     every cursor of that log gets it. A cursor named redrive on the dead-letter log tracks \
     progress, so each record is sent once, even if this command is interrupted and run again. Dead \
-    letters that were restored with --prefix go to the restored copy of their log.")]
+    letters that were restored with --prefix go to the restored copy of their log. For a \
+    partition in another group, an interruption can make the next run repeat the last records.")]
 pub struct RedriveArgs {
     /// The dead-letter log
     pub log: String,

@@ -35,7 +35,7 @@ pub use self::{
         AccessArgs, AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, RevokeArgs,
         TokenArgs,
     },
-    append::AppendArgs,
+    append::{AppendArgs, InputArgs, ProduceArgs},
     cert::{CertArgs, CertCommand, CheckArgs, InitArgs, Issuing, RenewArgs, ShowArgs},
     config::{ConfigArgs, ConfigCommand},
     consume::{ConsumeArgs, RedriveArgs},

@@ -22,6 +22,14 @@ pub struct TopicArgs {
     pub command: TopicCommand,
 }
 
+impl TopicArgs {
+    /// Whether the command has work to finish after a signal.
+    #[must_use]
+    pub fn handles_interrupts(&self) -> bool {
+        matches!(self.command, TopicCommand::Produce(_) | TopicCommand::Consume(_))
+    }
+}
+
 /// `quorate topic ...`.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
@@ -43,6 +51,11 @@ pub enum TopicCommand {
         #[command(flatten)]
         settings: TopicSettingsArgs,
     },
+    /// Append each record of a file or of stdin to its key's partition
+    Produce(Box<super::ProduceArgs>),
+    /// Process records in order by key, and share the partitions with other workers
+    #[command(after_help = super::consume::TOPIC_HELP, mut_args = super::consume::for_topic)]
+    Consume(Box<super::ConsumeArgs>),
     /// List topics
     #[command(
         after_help = "Examples:\n  quorate topic list\n  quorate topic list shop. --output json\n\n\

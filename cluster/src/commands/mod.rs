@@ -137,6 +137,7 @@ fn online(
             | Command::Gateway(_)
             | Command::Restore(_)
     ) || matches!(&command, Command::Archive(args) if args.is_service())
+        || matches!(&command, Command::Topic(args) if args.handles_interrupts())
         || matches!(&command, Command::Mirror(args) if args.is_service());
     let ended = runtime.block_on(async {
         let about_members = matches!(
@@ -181,7 +182,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Get(args) => table::read::get(&args, global, output).await?,
         Command::DeleteKey(args) => table::change::delete(&args, global, output).await?,
         Command::Scan(args) => table::read::scan(&args, global, output).await?,
-        Command::Consume(args) => consume::run(&args, global, output).await?,
+        Command::Consume(args) => consume::run(&args, consume::Scope::Log, global, output).await?,
         Command::Redrive(args) => redrive::run(&args, global, output).await?,
         Command::Cursor(args) => cursors::run(&args.command, global, output).await?,
         Command::Lock(args) => lock::run(&args, global, output).await?,

@@ -18,6 +18,7 @@ mod endings;
 mod examples;
 mod gateway;
 mod kafka;
+mod keys;
 mod lock;
 mod member;
 mod missing_group;

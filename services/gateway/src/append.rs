@@ -2,8 +2,8 @@
 
 use std::str::FromStr as _;
 
-use axum::response::Response;
-use quorate_client::{AckLevel, AppendOptions, Appended, ProducerId};
+use axum::{http::HeaderMap, response::Response};
+use quorate_client::{AckLevel, AppendOptions, Appended, Batch, ProducerId};
 use quorate_kit::input::document::KeyField;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -15,7 +15,7 @@ use super::{
     names::{EXPECTED_OFFSET, IDEMPOTENCY_KEY, INCARNATION, PRODUCER, SEQUENCE, WRITER_EPOCH},
     operations::{Input, Operation},
     problem::Problem,
-    upload::blocking,
+    upload::{Upload, blocking},
 };
 
 pub const OPERATIONS: &[Operation] =
@@ -59,15 +59,7 @@ pub fn ack(text: &str) -> Result<AckLevel, &'static str> {
 async fn append(
     Input { client, call, headers, upload, .. }: Input<'_>,
 ) -> Result<Response, Problem> {
-    let content = Content::of(headers)?;
-    let content =
-        match (call.query("format", format)?, call.query("key_field", KeyField::from_str)?) {
-            (None | Some(false), None) => content,
-            (Some(false), Some(_)) => {
-                return Err(Problem::invalid("key_field is for documents, not for format=records"));
-            }
-            (_, key) => content.of_documents(key)?,
-        };
+    let content = content(call, headers)?;
     let client = match call.query("ack", ack)?.unwrap_or_default() {
         // Another client would not share this one's producers.
         AckLevel::Quorum => client,
@@ -80,10 +72,7 @@ async fn append(
         incarnation: call.incarnation()?,
         producer: producer(call)?,
     };
-    let batch = match upload.read(content.limit()).await? {
-        body if body.len() <= INLINE_BYTES => content.batch(body)?,
-        body => blocking(move || content.batch(body)).await?,
-    };
+    let batch = batch(content, upload).await?;
     let repeatable = options.producer.is_some();
     let mut durable_on = None;
     let appended = if wants_receipt {
@@ -101,6 +90,29 @@ async fn append(
     };
     let appended = appended.map_err(|error| Problem::of_append(error, repeatable))?;
     Ok(answer(&appended, durable_on))
+}
+
+/// How the body is divided into records.
+pub fn content(call: &Call, headers: &HeaderMap) -> Result<Content, Problem> {
+    let content = Content::of(headers)?;
+    let content =
+        match (call.query("format", format)?, call.query("key_field", KeyField::from_str)?) {
+            (None | Some(false), None) => content,
+            (Some(false), Some(_)) => {
+                return Err(Problem::invalid("key_field is for documents, not for format=records"));
+            }
+            (_, key) => content.of_documents(key)?,
+        };
+    Ok(content)
+}
+
+/// Reads the records in the body.
+pub async fn batch(content: Content, upload: &mut Upload) -> Result<Batch, Problem> {
+    let batch = match upload.read(content.limit()).await? {
+        body if body.len() <= INLINE_BYTES => content.batch(body)?,
+        body => blocking(move || content.batch(body)).await?,
+    };
+    Ok(batch)
 }
 
 /// Reports where the records are.

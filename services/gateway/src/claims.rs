@@ -37,35 +37,49 @@ const CLAIM_AGAIN: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Request {
-    attempt: Option<String>,
+pub struct Request {
+    pub attempt: Option<String>,
     #[serde(default)]
-    worker: String,
-    lease_ms: Option<u64>,
-    max_records: Option<u32>,
+    pub worker: String,
+    pub lease_ms: Option<u64>,
+    pub max_records: Option<u32>,
     #[serde(default)]
-    wait_ms: u64,
-    create: Option<Create>,
-    dead_letter: Option<DeadLetters>,
+    pub wait_ms: u64,
+    pub create: Option<Create>,
+    pub dead_letter: Option<DeadLetters>,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct Create {
+pub struct Create {
     mode: Mode,
     start: CursorTarget,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct DeadLetters {
+pub struct DeadLetters {
     log: String,
     attempts: u32,
     check: Option<bool>,
+    /// Records are moved in steps, as the workers of a topic do.
+    #[serde(default)]
+    pub any_group: bool,
+}
+
+impl DeadLetters {
+    /// Checks that the log can take dead letters, unless the request says not to.
+    pub async fn check(&self, client: &Client, call: &Call) -> quorate_client::Result<()> {
+        match (self.check, self.any_group) {
+            (Some(false), _) => Ok(()),
+            (_, true) => client.check_dead_letter_log_in_any_group(&call.log, &self.log).await,
+            (_, false) => client.check_dead_letter_log(&call.log, &call.cursor, &self.log).await,
+        }
+    }
 }
 
 impl Request {
-    fn options(&self) -> Result<ClaimOptions, Problem> {
+    pub fn options(&self) -> Result<ClaimOptions, Problem> {
         let attempts = self.dead_letter.as_ref().map(|dead| dead.attempts.into());
         let records = self.max_records.map(u64::from);
         for (name, value) in
@@ -98,7 +112,7 @@ impl Request {
 
 /// The answer, apart from what the cluster has said about the claim.
 #[derive(Default)]
-struct Found {
+pub struct Found {
     records: Vec<Box<RawValue>>,
     bytes: u64,
     dead_letters: Vec<DeadLetter>,
@@ -117,18 +131,19 @@ async fn claim(
     let request: Request = body::read(upload, "a claim").await?;
     let (mut options, Call { log, cursor, .. }) = (request.options()?, call);
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms);
-    if let Some(dead) = request.dead_letter.as_ref().filter(|dead| dead.check != Some(false)) {
-        client.check_dead_letter_log(log, cursor, &dead.log).await?;
+    if let Some(dead) = &request.dead_letter {
+        dead.check(client, call).await?;
     }
-    let attempts = request.dead_letter.as_ref().map_or(0, |dead| dead.attempts);
+    // A limit tells the cluster that the log and its dead letters must stay in one group.
+    let in_group = request.dead_letter.as_ref().filter(|dead| !dead.any_group);
+    let attempts = in_group.map_or(0, |dead| dead.attempts);
     let mut waited_at = None;
     loop {
         let claimed = client.claim_limited(log, cursor, &options, attempts).await?;
         // A cursor that is deleted during the wait must not come back.
         options.create = None;
-        let found = fetch(client, call, &request, &claimed).await?;
-        let has_news = !found.records.is_empty() || !found.dead_letters.is_empty();
-        if has_news || Instant::now() >= deadline {
+        let found = fetch(client, log, cursor, &request, &claimed).await?;
+        if found.has_news() || Instant::now() >= deadline {
             return Ok(answer(&options, &claimed, &found));
         }
         // The pause also keeps a claim without records within its lease.
@@ -169,15 +184,16 @@ fn at_least(claimed: &Claimed) -> Consistency {
 }
 
 /// Reads a page of the claimed records, and moves those that have used up their attempts.
-async fn fetch(
+pub async fn fetch(
     client: &Client,
-    call: &Call,
+    log: &str,
+    cursor: &str,
     request: &Request,
     claimed: &Claimed,
 ) -> Result<Found, Problem> {
     let mut found = Found::default();
     let Some(claim) = claimed.claim else { return Ok(found) };
-    let ack = renewal(call, claim, claimed.incarnation);
+    let ack = renewal(log, cursor, claim, claimed.incarnation);
     for handed in &claimed.handed {
         let is_last =
             |dead: &DeadLetters| handed.deliveries > 1 && handed.deliveries == dead.attempts;
@@ -189,7 +205,7 @@ async fn fetch(
         };
         let (mut from, end) = (handed.from_offset, handed.to_offset.unwrap_or(u64::MAX));
         while from < end && found.bytes < MAX_BYTES {
-            let read = client.read(&call.log).from_offset(from).max_records(page.min(end - from));
+            let read = client.read(log).from_offset(from).max_records(page.min(end - from));
             let read = read.max_bytes(MAX_BYTES - found.bytes).incarnation(claimed.incarnation);
             match read.consistency(at_least(claimed)).open().await {
                 Ok(mut reader) => {
@@ -210,11 +226,10 @@ async fn fetch(
     Ok(found)
 }
 
-fn renewal(call: &Call, claim: u64, incarnation: u64) -> Acknowledgement {
-    let (log, cursor) = (call.log.clone(), call.cursor.clone());
+pub fn renewal(log: &str, cursor: &str, claim: u64, incarnation: u64) -> Acknowledgement {
     Acknowledgement {
-        log,
-        cursor,
+        log: log.to_owned(),
+        cursor: cursor.to_owned(),
         claim,
         incarnation: Some(incarnation),
         ..Acknowledgement::default()
@@ -222,6 +237,10 @@ fn renewal(call: &Call, claim: u64, incarnation: u64) -> Acknowledgement {
 }
 
 impl Found {
+    pub fn has_news(&self) -> bool {
+        !self.records.is_empty() || !self.dead_letters.is_empty()
+    }
+
     async fn add(
         &mut self,
         client: &Client,
@@ -237,7 +256,10 @@ impl Found {
         for offset in batch.offsets() {
             let Some(dead) = dead(offset) else { break };
             let letter = DeadLetter::unacknowledged(offset, &dead.log, deliveries(offset));
-            client.move_dead_letter(ack, batch, &letter).await?;
+            match dead.any_group {
+                true => client.move_dead_letter_in_steps(ack, batch, &letter).await?,
+                false => client.move_dead_letter(ack, batch, &letter).await?,
+            }
             self.dead_letters.push(letter);
         }
         Ok(json::each(batch, u64::MAX, |offset, record| {
@@ -273,6 +295,15 @@ fn dead_letter(letter: &DeadLetter) -> Value {
 }
 
 fn answer(options: &ClaimOptions, claimed: &Claimed, found: &Found) -> Response {
+    answers::json(&document(options, claimed, found))
+}
+
+/// A claim with its records.
+pub fn document<'a>(
+    options: &ClaimOptions,
+    claimed: &Claimed,
+    found: &'a Found,
+) -> impl Serialize + use<'a> {
     #[derive(Serialize)]
     struct Answer<'a> {
         #[serde(flatten)]
@@ -303,7 +334,7 @@ fn answer(options: &ClaimOptions, claimed: &Claimed, found: &Found) -> Response 
         (Some(text), _) => claim["state"] = text.into(),
         (None, base64) => claim["state_base64"] = base64.into(),
     }
-    answers::json(&Answer { claim, records: &found.records })
+    Answer { claim, records: &found.records }
 }
 
 #[derive(Deserialize)]
@@ -316,6 +347,8 @@ struct Move {
     attempts: u32,
     #[serde(default)]
     error: String,
+    #[serde(default)]
+    any_group: bool,
 }
 
 /// Moves a claimed record to a dead-letter log.
@@ -325,7 +358,7 @@ struct Move {
 async fn move_dead_letter(
     Input { client, call, upload, .. }: Input<'_>,
 ) -> Result<Response, Problem> {
-    let Move { claim, incarnation, offset, log, attempts, error } =
+    let Move { claim, incarnation, offset, log, attempts, error, any_group } =
         body::read(upload, "a dead letter").await?;
     if log == call.log {
         return Err(Problem::invalid("a record can't be moved to the log that it comes from"));
@@ -338,8 +371,10 @@ async fn move_dead_letter(
     let batch = batch
         .ok_or_else(|| Problem::invalid(format!("there is no record at offset {offset} yet")))?;
     let letter = DeadLetter { offset, log, attempts, error };
-    client
-        .move_dead_letter(&renewal(call, claim, reader.header().incarnation), &batch, &letter)
-        .await?;
+    let claim = renewal(&call.log, &call.cursor, claim, reader.header().incarnation);
+    match any_group {
+        true => client.move_dead_letter_in_steps(&claim, &batch, &letter).await?,
+        false => client.move_dead_letter(&claim, &batch, &letter).await?,
+    }
     Ok(answers::json(&dead_letter(&letter)))
 }

@@ -36,6 +36,8 @@ mod read;
 mod server;
 mod table;
 mod tail;
+mod topic_claims;
+mod topic_records;
 mod upload;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -79,6 +81,8 @@ const OPERATIONS: &[&[Operation]] = &[
     atomic::OPERATIONS,
     cursors::OPERATIONS,
     claims::OPERATIONS,
+    topic_records::OPERATIONS,
+    topic_claims::OPERATIONS,
     table::row::OPERATIONS,
     table::rows::OPERATIONS,
     table::prefix::OPERATIONS,

@@ -5,6 +5,7 @@
 //! asks the log which batches it has, and [`compare`] finds out by reading them if the input has
 //! changed, or if the producer has expired and only its [`checkpoint`] is left. [`work`] runs these steps.
 //! With [`outbox`], the batches go to a local folder instead. [`unchanged`] merges them into a table.
+//! [`topic`] divides them among partitions.
 
 mod checkpoint;
 mod compare;
@@ -13,6 +14,7 @@ mod outbox;
 mod pump;
 mod resume;
 mod tally;
+pub mod topic;
 mod unchanged;
 mod work;
 
@@ -29,13 +31,9 @@ use quorate_client::{AppendOptions, Client, MAX_BATCH_RECORDS, ProducerId};
 use quorate_kit::{
     exit::{Exit, Failure, interrupt},
     input::{
-        batches::{BatchRule, Batches},
-        csv,
-        encoding::{Encoding, Text},
-        notices::Notices,
-        record::Form,
+        batches::BatchRule,
         source::{self, Source},
-        split::{Framing, Splitter},
+        split::Framing,
     },
     options::Global,
     output::{Output, progress::Progress, units},
@@ -67,7 +65,7 @@ const END_PRODUCER: Duration = Duration::from_secs(1);
 /// # Errors
 /// The input can't be read, or the cluster refuses it. Records that were acknowledged before stay.
 pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let framing = options::framing(args)?;
+    let framing = options::framing(&args.input)?;
     let source = source::open(&args.file)?;
     let waits = Arc::<Waits>::default();
     let client = waits.clone().client(global, output)?.with_acknowledgement(args.ack.into());
@@ -143,34 +141,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// The batches of an input.
     fn input(&self, source: Source, rule: BatchRule) -> Input {
-        let args = self.args;
-        let separator = args.key_separator.as_ref().map(|separator| separator.as_bytes());
-        let form = Form::new(self.framing, separator, args.key_field.clone());
-        let is_text = match self.framing {
-            Framing::Lines | Framing::Null | Framing::Json | Framing::Documents | Framing::Csv => {
-                true
-            }
-            Framing::Whole => form.is_text(),
-            Framing::LenPrefixed => false,
-        };
-        let encoding = match args.encoding {
-            Encoding::Auto if !is_text => Encoding::Raw,
-            encoding => encoding,
-        };
-        let text = match self.framing.is_json() {
-            true => Text::of_json(source.reader, encoding),
-            false => Text::new(source.reader, encoding, form.is_text()),
-        };
-        let mut notices =
-            Notices::new(source.name, self.framing, encoding, args.key_separator.clone());
-        let mut text = text.boxed();
-        if self.framing == Framing::Csv {
-            text = csv::to_json(text, args.csv.clone(), options::csv_key(args), notices.sender());
-        }
-        let batches = Batches::new(Splitter::new(text, self.framing), form, rule)
-            .checking_encoding(encoding)
-            .with_notices(notices)
-            .with_headers(args.headers.clone());
+        let batches = options::batches(&self.args.input, self.framing, source, rule);
         if self.for_table { batches.for_table() } else { batches }
     }
 
@@ -237,7 +208,7 @@ impl Run<'_> {
             true => Progress::none(),
             // The bytes are counted after their conversion to JSON.
             false if self.framing == Framing::Csv => Progress::bytes(self.output, None),
-            false => Progress::bytes(self.output, source.text_len(args.encoding)),
+            false => Progress::bytes(self.output, source.text_len(args.input.encoding)),
         });
         self.explain_start(progress, &source, id, begin);
         let tally = RefCell::new(Tally::new());
@@ -311,7 +282,7 @@ impl Run<'_> {
 
     fn sum_up(&self, tally: &Tally, id: Option<ProducerId>) -> Result<(), Failure> {
         tally.write(&self.args.log, id, self.created, &self.notices.borrow(), self.output)?;
-        let Some(separator) = &self.args.key_separator else { return Ok(()) };
+        let Some(separator) = &self.args.input.key_separator else { return Ok(()) };
         match (tally.keyed(), tally.records() - tally.keyed()) {
             // The notice has named the only one.
             (_, 0) | (1.., 1) => {}

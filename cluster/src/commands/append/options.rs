@@ -1,22 +1,30 @@
-//! Checks the options of `quorate append` that are about keys.
+//! Checks and applies the options that turn an input into records.
 
 use quorate_client::{Client, Consistency, ErrorKind};
 use quorate_kit::{
     exit::Failure,
     input::{
+        batches::{BatchRule, Batches},
         csv::{self, CsvArgs},
-        split::Framing,
+        encoding::{Encoding, Text},
+        notices::Notices,
+        record::Form,
+        source::Source,
+        split::{Framing, Splitter},
     },
 };
 
-use crate::args::AppendArgs;
+use crate::args::{AppendArgs, InputArgs};
 
 /// Whether lines with a key separator are known to go into a table.
 ///
 /// # Errors
 /// The cluster doesn't answer.
 pub async fn has_lines_for_table(args: &AppendArgs, client: &Client) -> Result<bool, Failure> {
-    if args.key_separator.is_none() || args.format != Framing::Lines || args.outbox.is_some() {
+    if args.input.key_separator.is_none()
+        || args.input.format != Framing::Lines
+        || args.outbox.is_some()
+    {
         return Ok(false);
     }
     match client.describe_log(&args.log, &Consistency::linearizable()).await {
@@ -30,7 +38,7 @@ pub async fn has_lines_for_table(args: &AppendArgs, client: &Client) -> Result<b
 }
 
 /// Where a row of CSV has its key. [`framing`] has checked the separator.
-pub fn csv_key(args: &AppendArgs) -> csv::Key {
+fn csv_key(args: &InputArgs) -> csv::Key {
     match (&args.key_field, &args.key_separator) {
         (Some(field), _) => csv::Key::Column(field.as_str().to_owned()),
         (None, Some(separator)) => csv::Key::FirstCell(separator.as_bytes()[0]),
@@ -38,7 +46,7 @@ pub fn csv_key(args: &AppendArgs) -> csv::Key {
     }
 }
 
-fn check_csv(args: &AppendArgs) -> Result<(), Failure> {
+fn check_csv(args: &InputArgs) -> Result<(), Failure> {
     let Some(separator) = &args.key_separator else { return Ok(()) };
     if args.csv.delimiter.is_some() || !args.csv.columns.is_empty() {
         return Err(Failure::usage("--key-separator can't be used with --delimiter or --columns")
@@ -54,7 +62,7 @@ fn check_csv(args: &AppendArgs) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The options contradict each other.
-pub fn framing(args: &AppendArgs) -> Result<Framing, Failure> {
+pub fn framing(args: &InputArgs) -> Result<Framing, Failure> {
     match args.format {
         Framing::Csv => check_csv(args).map(|()| Framing::Csv),
         _ if args.csv != CsvArgs::default() => {
@@ -75,4 +83,37 @@ pub fn framing(args: &AppendArgs) -> Result<Framing, Failure> {
             Err(Failure::usage("--key-field is for JSON documents").advise("leave out --format"))
         }
     }
+}
+
+/// The batches of an input.
+pub fn batches(
+    args: &InputArgs,
+    framing: Framing,
+    source: Source,
+    rule: BatchRule,
+) -> Batches<'static> {
+    let separator = args.key_separator.as_ref().map(|separator| separator.as_bytes());
+    let form = Form::new(framing, separator, args.key_field.clone());
+    let is_text = match framing {
+        Framing::Lines | Framing::Null | Framing::Json | Framing::Documents | Framing::Csv => true,
+        Framing::Whole => form.is_text(),
+        Framing::LenPrefixed => false,
+    };
+    let encoding = match args.encoding {
+        Encoding::Auto if !is_text => Encoding::Raw,
+        encoding => encoding,
+    };
+    let text = match framing.is_json() {
+        true => Text::of_json(source.reader, encoding),
+        false => Text::new(source.reader, encoding, form.is_text()),
+    };
+    let mut notices = Notices::new(source.name, framing, encoding, args.key_separator.clone());
+    let mut text = text.boxed();
+    if framing == Framing::Csv {
+        text = csv::to_json(text, args.csv.clone(), csv_key(args), notices.sender());
+    }
+    Batches::new(Splitter::new(text, framing), form, rule)
+        .checking_encoding(encoding)
+        .with_notices(notices)
+        .with_headers(args.headers.clone())
 }

@@ -89,7 +89,7 @@ impl Run<'_> {
         let progress = self
             .waits
             .progress
-            .get_or_init(|| Progress::bytes(output, source.text_len(args.encoding)));
+            .get_or_init(|| Progress::bytes(output, source.text_len(args.input.encoding)));
         let mut last = None;
         let work = async {
             last = self.stage(&outbox, dir, source, progress).await?;

@@ -1,8 +1,9 @@
-//! `quorate consume`: prints records, or runs a command for each.
+//! `quorate consume` and `quorate topic consume`: prints records, or runs a command for each.
 //!
 //! | module | holds |
 //! |---|---|
 //! | `worker` | which record starts when, and what its result means |
+//! | `topic` | opens a topic's consumer, and reports on its partitions |
 //! | `job` | one run of the command, and stopping its process group |
 //! | `watchdog` | stops commands whose worker was killed |
 //! | `variables` | the command's environment |
@@ -10,6 +11,7 @@
 
 mod job;
 mod scripts;
+mod topic;
 mod variables;
 mod watchdog;
 mod worker;
@@ -19,7 +21,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use quorate_client::{Consumer, CursorMode, CursorPlace, Delivery, ErrorKind};
+use quorate_client::{Consumer, CursorMode, CursorPlace, DeadLetter, Delivery, ErrorKind, Missed};
 use quorate_kit::{
     exit::{Failure, interrupt},
     options::Global,
@@ -31,8 +33,8 @@ use quorate_kit::{
     sdk, views,
 };
 
-pub use self::variables::key_file_variable;
 use self::worker::Worker;
+pub use self::{topic::growth_notice, variables::key_file_variable};
 use crate::args::{ConsumeArgs, Place};
 
 /// Stands for the value in the command's arguments.
@@ -41,14 +43,32 @@ const VALUE: &str = "{}";
 /// With the default grace period, a worker then exits within the 30 s that Kubernetes allows.
 const CLOSE_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
 
+/// What the name on the command line stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// One log, even if it is a partition.
+    Log,
+    /// All partitions.
+    Topic,
+}
+
 /// Runs the command until it is interrupted, or `--limit` is reached.
 ///
 /// # Errors
 /// The cluster refuses it, or the command can't be started.
-pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<(), Failure> {
+pub async fn run(
+    args: &ConsumeArgs,
+    scope: Scope,
+    global: &Global,
+    output: Output,
+) -> Result<(), Failure> {
     scripts::check(&args.command)?;
-    if args.concurrency > 1 && !args.shared {
+    if args.concurrency > 1 && !args.shared && scope == Scope::Log {
         let what = "--concurrency needs --shared: an ordered cursor runs one record at a time";
+        return Err(Failure::usage(what));
+    }
+    if args.shared && scope == Scope::Topic {
+        let what = "--shared keeps no order; a topic's workers share its partitions without it";
         return Err(Failure::usage(what));
     }
     // Listens from here on, so that a signal during the first claim does not leave it behind.
@@ -56,15 +76,15 @@ pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<
     let mut consumer = tokio::select! {
         biased;
         interrupted = &mut signal => return Err(interrupted),
-        opened = open(args, global, output) => opened?,
+        opened = open(args, scope, global, output) => opened?,
     };
     let ended = if args.command.is_empty() {
         tokio::select! {
-            ended = print(args, &mut consumer, output) => ended,
+            ended = print(args, scope, &mut consumer, output) => ended,
             interrupted = signal => Err(interrupted),
         }
     } else {
-        let mut worker = Worker::new(args, &mut consumer, output);
+        let mut worker = Worker::new(args, scope, &mut consumer, output);
         let ended = tokio::select! {
             biased;
             interrupted = signal => Err(interrupted),
@@ -92,7 +112,12 @@ pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<
     }
 }
 
-async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Consumer, Failure> {
+async fn open(
+    args: &ConsumeArgs,
+    scope: Scope,
+    global: &Global,
+    output: Output,
+) -> Result<Consumer, Failure> {
     let ConsumeArgs { log, cursor, .. } = args;
     // The explanations name a time limit, which only the start has.
     let (opened, explainer) = (Arc::new(AtomicBool::new(false)), sdk::Explainer::new(global));
@@ -103,6 +128,11 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
             output.note(&line);
         }
     })?;
+    if scope == Scope::Topic {
+        let consumer = topic::open(args, &client, output).await?;
+        opened.store(true, Ordering::Relaxed);
+        return Ok(consumer);
+    }
     let mode = views::cursor::find(&client, log, cursor).await?.as_ref().map(CursorMode::of);
     if mode.is_none() {
         super::table::note_trimmed_rows(&client, log, output).await;
@@ -118,12 +148,7 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
         (start, _) => super::place::of_cursor(&client, log, start, output).await?,
     };
     consume = consume.start_at(start).on_missed(move |missed| {
-        output.remark(&format!(
-            "{} records with offsets from {} to {} were trimmed before they were acknowledged",
-            units::grouped(missed.records),
-            missed.offsets.start,
-            missed.offsets.end.saturating_sub(1)
-        ));
+        output.remark(&describe_missed(missed));
     });
     consume =
         consume.on_outage(move |error| match error.map(|error| sdk::plain(error.message())) {
@@ -140,11 +165,7 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
     }
     if let Some(log) = &args.dead_letter {
         consume = consume.dead_letter(args.attempts, log).on_dead_letter(move |letter| {
-            let attempts = if letter.attempts == 1 { "attempt" } else { "attempts" };
-            output.remark(&format!(
-                "offset {}: {}; moved to {} after {} {attempts}",
-                letter.offset, letter.error, letter.log, letter.attempts
-            ));
+            output.remark(&describe_dead_letter(letter));
         });
     }
     let consumer = consume.open().await.map_err(|error| match error.kind() {
@@ -163,6 +184,23 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
         output.note(&format!("created the new cursor {cursor} of {log}"));
     }
     Ok(consumer)
+}
+
+fn describe_missed(missed: &Missed) -> String {
+    format!(
+        "{} records with offsets from {} to {} were trimmed before they were acknowledged",
+        units::grouped(missed.records),
+        missed.offsets.start,
+        missed.offsets.end.saturating_sub(1)
+    )
+}
+
+fn describe_dead_letter(letter: &DeadLetter) -> String {
+    let attempts = if letter.attempts == 1 { "attempt" } else { "attempts" };
+    format!(
+        "offset {}: {}; moved to {} after {} {attempts}",
+        letter.offset, letter.error, letter.log, letter.attempts
+    )
 }
 
 /// At most 64 bytes.
@@ -196,19 +234,36 @@ fn report_loss(error: &quorate_client::Error, output: Output) {
     output.remark(&format!("{}; claiming again", error.message()));
 }
 
-async fn print(args: &ConsumeArgs, consumer: &mut Consumer, output: Output) -> Result<(), Failure> {
+async fn print(
+    args: &ConsumeArgs,
+    scope: Scope,
+    consumer: &mut Consumer,
+    output: Output,
+) -> Result<(), Failure> {
     let format = args.format.unwrap_or(if output.is_json() { Show::Json } else { Show::Value });
     let mut writer = RecordWriter::stdout(format)?;
     let mut left = args.limit.unwrap_or(u64::MAX);
     while left > 0 {
         let delivery = next(consumer, output).await?;
         let offsets = delivery.batch.offsets();
+        writer.set_partition((scope == Scope::Topic).then(|| delivery.partition()));
         writer.batch(&delivery.batch, left)?;
         writer.flush()?;
         let printed = (offsets.end - offsets.start).min(left);
         left -= printed;
         consumer.done_with(&delivery, offsets.start..offsets.start + printed);
     }
-    // Closing would not wait out an outage.
-    Ok(consumer.flush().await?)
+    flush(consumer, scope, output).await
+}
+
+/// Waits for the last acknowledgements. Closing would not wait out an outage.
+async fn flush(consumer: &Consumer, scope: Scope, output: Output) -> Result<(), Failure> {
+    match consumer.flush().await {
+        // A topic's consumer has continued after the loss, which may be long ago.
+        Err(error) if scope == Scope::Topic && error.kind() == ErrorKind::ClaimLost => {
+            output.remark(&format!("{}; some records may be delivered again", error.message()));
+            Ok(())
+        }
+        flushed => Ok(flushed?),
+    }
 }

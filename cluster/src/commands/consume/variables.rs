@@ -14,6 +14,7 @@ const KEY: &str = "QUORATE_KEY";
 const KEY_FILE: &str = "QUORATE_KEY_FILE";
 const RECORD_KEY: &str = "QUORATE_RECORD_KEY";
 const RECORD_KEY_HEX: &str = "QUORATE_RECORD_KEY_HEX";
+const RECORD_PARTITION: &str = "QUORATE_RECORD_PARTITION";
 
 /// The variable that names this process's private key.
 #[must_use]
@@ -27,6 +28,8 @@ pub fn key_file_variable() -> &'static str {
 /// A record, and the other values that its command is given.
 pub(super) struct Input {
     pub log: String,
+    /// Only a topic's worker knows it.
+    pub partition: Option<u32>,
     pub record: ReadRecord,
     pub deliveries: u32,
     pub deleted: bool,
@@ -39,9 +42,10 @@ pub(super) fn set(process: &mut Command, input: &Input) {
     process.env("QUORATE_RECORD_DELIVERIES", input.deliveries.to_string());
     process.env("QUORATE_RECORD_DELETED", if input.deleted { "1" } else { "0" });
     // This worker may itself be the command of another one.
-    for name in [KEY, KEY_FILE, RECORD_KEY, RECORD_KEY_HEX] {
+    for name in [KEY, KEY_FILE, RECORD_KEY, RECORD_KEY_HEX, RECORD_PARTITION] {
         process.env_remove(name);
     }
+    process.envs(input.partition.map(|partition| (RECORD_PARTITION, partition.to_string())));
     if let Some(file) = env::var_os(key_file_variable()) {
         process.env(KEY, &file).env(KEY_FILE, &file);
     }

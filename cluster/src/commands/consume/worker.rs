@@ -20,6 +20,7 @@ use tokio::{
 };
 
 use super::{
+    Scope,
     job::{self, Outcome},
     variables::Input,
     watchdog::Watchdog,
@@ -55,6 +56,7 @@ type Ended = Result<(task::Id, Result<Outcome, Failure>), JoinError>;
 
 pub(super) struct Worker<'a> {
     args: &'a ConsumeArgs,
+    scope: Scope,
     consumer: &'a mut Consumer,
     output: Output,
     waiting: Option<Waiting>,
@@ -73,7 +75,12 @@ pub(super) struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    pub(super) fn new(args: &'a ConsumeArgs, consumer: &'a mut Consumer, output: Output) -> Self {
+    pub(super) fn new(
+        args: &'a ConsumeArgs,
+        scope: Scope,
+        consumer: &'a mut Consumer,
+        output: Output,
+    ) -> Self {
         let watchdog = Watchdog::start().inspect_err(|error| {
             output.note(&format!(
                 "commands will outlive this worker if it is killed: can't run /bin/sh: {error}"
@@ -81,6 +88,7 @@ impl<'a> Worker<'a> {
         });
         Self {
             args,
+            scope,
             consumer,
             output,
             waiting: None,
@@ -111,7 +119,9 @@ impl<'a> Worker<'a> {
                 continue;
             }
             let wants_records = free > 0 && self.waiting.is_none();
-            self.consumer.set_max_records(self.claim_size(free));
+            if self.scope == Scope::Log {
+                self.consumer.set_max_records(self.claim_size(free));
+            }
             tokio::select! {
                 Some(ended) = self.jobs.join_next_with_id() => self.settle(ended).await?,
                 delivery = super::next(self.consumer, self.output), if wants_records => {
@@ -124,8 +134,7 @@ impl<'a> Worker<'a> {
                 }
             }
         }
-        // Closing would not wait out an outage.
-        Ok(self.consumer.flush().await?)
+        super::flush(self.consumer, self.scope, self.output).await
     }
 
     fn claim_size(&self, free: u64) -> u32 {
@@ -155,8 +164,10 @@ impl<'a> Worker<'a> {
         let is_stale =
             self.args.shared && began.is_some_and(|began| began.elapsed() > RELEASE_AFTER);
         if is_stale || self.exclusive && !self.running.is_empty() {
-            // A release ends the whole claim.
-            if self.running.values().any(|job| job.delivery.claim() == claim) {
+            // A release ends the whole claim, and no other worker would take a topic's record.
+            if self.scope == Scope::Topic
+                || self.running.values().any(|job| job.delivery.claim() == claim)
+            {
                 return Ok(false);
             }
             self.consumer.release(delivery, offset).await?;
@@ -169,8 +180,10 @@ impl<'a> Worker<'a> {
             *deletions = Some(delivery.batch.deletions()?);
         }
         let deleted = deletions.as_ref().is_some_and(|all| all.binary_search(&offset).is_ok());
-        let (log, deliveries) = (self.args.log.clone(), delivery.attempts(offset));
-        let input = Input { log, record, deliveries, deleted };
+        let log = delivery.log().to_owned();
+        let partition = (self.scope == Scope::Topic).then(|| delivery.partition());
+        let deliveries = delivery.attempts(offset);
+        let input = Input { log, partition, record, deliveries, deleted };
         let (command, timeout) = (self.args.command.clone(), self.args.command_timeout);
         let task = self.jobs.spawn(job::run(
             command,
@@ -182,6 +195,13 @@ impl<'a> Worker<'a> {
         let running = Running { delivery: delivery.clone(), offset, since: Instant::now() };
         self.running.insert(task.id(), running);
         Ok(true)
+    }
+
+    fn location(&self, delivery: &Delivery, offset: u64) -> String {
+        match self.scope {
+            Scope::Log => format!("offset {offset}"),
+            Scope::Topic => format!("partition {}, offset {offset}", delivery.partition()),
+        }
     }
 
     fn take(&mut self, ended: Ended) -> (Running, Result<Outcome, Failure>) {
@@ -199,22 +219,21 @@ impl<'a> Worker<'a> {
             self.left -= 1;
             return Ok(());
         };
+        let location = self.location(&delivery, offset);
         match self.consumer.fail(&delivery, offset, &why, self.args.retry_after).await {
             // The consumer's callback has reported the move.
             Ok(Some(_)) => return Ok(()),
-            Ok(None) if delivery.is_lost() => {
-                self.output.remark(&format!("offset {offset}: {why}"))
-            }
+            Ok(None) if delivery.is_lost() => self.output.remark(&format!("{location}: {why}")),
             Ok(None) => {
                 let again = units::duration(self.args.retry_after);
-                self.output.remark(&format!("offset {offset}: {why}; again in {again}"));
+                self.output.remark(&format!("{location}: {why}; again in {again}"));
             }
             Err(error) if error.kind() == ErrorKind::ClaimLost => {
                 super::report_loss(&error, self.output)
             }
             Err(error) => return Err(Failure::from(error).at("--dead-letter")),
         }
-        if !self.args.shared {
+        if !self.args.shared && self.scope == Scope::Log {
             self.waiting = None;
         }
         Ok(())
@@ -237,7 +256,8 @@ impl<'a> Worker<'a> {
                 Some(ended) = self.jobs.join_next_with_id() => match self.take(ended) {
                     (job, Ok(Ok(()))) => self.consumer.done_with(&job.delivery, job.offset..job.offset + 1),
                     (job, Ok(Err(why)) | Err(Failure { what: why, .. })) => {
-                        self.output.remark(&format!("offset {}: {why}; it will be delivered again", job.offset));
+                        let location = self.location(&job.delivery, job.offset);
+                        self.output.remark(&format!("{location}: {why}; it will be delivered again"));
                         unfinished.push(job);
                     }
                 },

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, BatchBuilder, ClaimOptions, Client, Consistency,
-    CursorMode, CursorPlace, DeadLetter, LogInfo, ProducerId, ReadRecord,
+    CursorMode, CursorPlace, DeadLetter, Error, ErrorKind, LogInfo, ProducerId, ReadRecord,
 };
 use quorate_kit::{
     exit::{Failure, interrupt},
@@ -186,6 +186,13 @@ impl Redrive<'_> {
         }
     }
 
+    /// For a topic's partition in another group. An interruption repeats records, and loses none.
+    async fn send_in_steps(&self, part: AppendPart, done: &Acknowledgement) -> Result<(), Error> {
+        self.client.acknowledge(&Acknowledgement { done: Vec::new(), ..done.clone() }).await?;
+        self.client.append_with(&part.log, part.batch, &part.options).await?;
+        self.client.acknowledge(done).await.map(drop)
+    }
+
     async fn send(&mut self, Step { to, from_offset, batch }: Step) -> Result<(), Failure> {
         let count = u64::from(batch.record_count());
         let known = self.sent.get(&to).copied();
@@ -196,7 +203,12 @@ impl Redrive<'_> {
             let part = AppendPart { log: to.clone(), batch: batch.build()?, options };
             let done = std::iter::once(from_offset..from_offset + count).collect();
             let ack = [Acknowledgement { done, ..claim.clone() }];
-            let sent = self.client.append_and_acknowledge(vec![part], &ack).await;
+            let sent = match self.client.append_and_acknowledge(vec![part.clone()], &ack).await {
+                Err(error) if error.kind() == ErrorKind::CrossGroup && self.args.to.is_none() => {
+                    self.send_in_steps(part, &ack[0]).await
+                }
+                sent => sent.map(drop),
+            };
             sent.map_err(|error| {
                 Failure::from(error).at(format!("sending offset {from_offset} to {to}"))
             })?;

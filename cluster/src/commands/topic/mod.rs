@@ -7,6 +7,7 @@ mod show;
 
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 
+use super::consume::Scope;
 use crate::args::TopicCommand;
 
 /// Runs `quorate topic ...`.
@@ -18,6 +19,10 @@ pub async fn run(command: &TopicCommand, global: &Global, output: Output) -> Res
     match command {
         TopicCommand::Create { name, partitions, if_absent, settings } => {
             change::create(client, name, *partitions, &settings.edits(), *if_absent, output).await
+        }
+        TopicCommand::Produce(args) => super::append::topic::run(args, global, output).await,
+        TopicCommand::Consume(args) => {
+            super::consume::run(args, Scope::Topic, global, output).await
         }
         TopicCommand::List { prefix } => show::list(client, prefix, output).await,
         TopicCommand::Describe { name } => show::describe(client, name, output).await,

@@ -46,6 +46,7 @@ impl Subject {
         };
         Some(match command {
             Command::Append(args) => Self { creates: args.create, ..on(&args.log, "produce") },
+            Command::Consume(args) => on(&args.log, "consume"),
             Command::Read(args) => on(&args.log, "describe"),
             Command::Tail(args) => on(&args.log, "describe"),
             Command::Scan(args) => on(&args.log, "describe"),

@@ -6,6 +6,7 @@ mod archived;
 mod bookmarks;
 pub mod client;
 mod description;
+mod keys;
 mod pages;
 mod placed;
 mod table_reads;

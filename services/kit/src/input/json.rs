@@ -204,6 +204,8 @@ struct Fields<'a> {
     value_base64: Option<String>,
     value_hex: Option<String>,
     // Records that were read have these. The log assigns new ones.
+    #[serde(rename = "partition")]
+    _partition: Option<IgnoredAny>,
     #[serde(rename = "offset")]
     _offset: Option<IgnoredAny>,
     #[serde(rename = "timestamp_ms")]

@@ -37,6 +37,7 @@ pub struct RecordWriter<W: Write> {
     out: BufWriter<W>,
     show: Show,
     written: u64,
+    partition: Option<u32>,
 }
 
 // Not generic, so that the work for each record is compiled and optimized in this crate.
@@ -90,7 +91,12 @@ impl RecordWriter<File> {
 impl<W: Write> RecordWriter<W> {
     /// A writer to `out`.
     pub fn new(out: W, show: Show) -> Self {
-        Self { out: BufWriter::with_capacity(BUFFER_BYTES, out), show, written: 0 }
+        Self { out: BufWriter::with_capacity(BUFFER_BYTES, out), show, written: 0, partition: None }
+    }
+
+    /// Names the partition of the following records: in JSON, and as a first column of the full format.
+    pub fn set_partition(&mut self, partition: Option<u32>) {
+        self.partition = partition;
     }
 
     /// Records written so far.
@@ -131,6 +137,7 @@ impl<W: Write> RecordWriter<W> {
             }
             Show::Json => {
                 let view = RecordView {
+                    partition: None,
                     offset,
                     timestamp_ms: None,
                     record_timestamp_ms: None,
@@ -167,11 +174,17 @@ impl<W: Write> RecordWriter<W> {
                 self.out.write_all(b"\n")
             }
             Show::Full => {
+                if let Some(partition) = self.partition {
+                    write!(self.out, "{partition}\t")?;
+                }
                 let time = units::timestamp(read.timestamp_ms);
                 let key = key_column(record.key.as_deref());
                 writeln!(self.out, "{}\t{time}\t{key}\t{}", read.offset, escaped(&record.value))
             }
-            Show::Json => writeln!(self.out, "{}", json_text(&view(read, details), false)),
+            Show::Json => {
+                let view = RecordView { partition: self.partition, ..view(read, details) };
+                writeln!(self.out, "{}", json_text(&view, false))
+            }
         }
     }
 }
@@ -188,6 +201,8 @@ fn key_column(key: Option<&[u8]>) -> String {
 /// A record as JSON. Bytes that are not UTF-8 are in the fields `key_hex` and `value_hex`.
 #[derive(Serialize)]
 struct RecordView<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition: Option<u32>,
     /// This and the time can only be absent in [`RecordWriter::deletion`].
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<u64>,
@@ -247,6 +262,7 @@ fn view<'a>(read: &'a ReadRecord, details: &RecordDetails) -> RecordView<'a> {
         Err(_) => ValueView::Hex(units::hex(bytes)),
     };
     RecordView {
+        partition: None,
         offset: Some(read.offset),
         timestamp_ms: Some(read.timestamp_ms),
         record_timestamp_ms: details.timestamp_ms,
