@@ -152,6 +152,9 @@ def lag_gaps_and_disk_use_are_shown(browser: Browser, _: Path) -> None:
     tab = opened(browser, mock)
     tab.wait(f"document.querySelectorAll('.plot').length === {CHARTS}")
     assert tab.texts("#cursors td")[:5] == ["ledger on payments", "200,412", "196 MiB", "11 min old", "0"]
+    assert tab.texts("#topics td.keeps div") == ["kafka:search: 8,120", "billing: 0"]
+    assert tab.texts("#topics td small") == ["The figures cover only 3 of its partitions."]
+    assert tab.texts("#gateways td")[2:] == ["Broker 2 at kafka2.example:9092", "down"]
     # Appends are unknown for the first four of the 15 minutes. The unit of these boxes is a second.
     gap, line = (
         tab.run(f"(({{x, width}}) => [x, x + width])(document.querySelector('.plot .{kind}').getBBox())")

@@ -15,7 +15,7 @@ fn get(cluster: &Cluster, node: u64, path: &str) -> String {
         .1
 }
 
-fn page(cluster: &Cluster, node: u64) -> Value {
+pub fn page(cluster: &Cluster, node: u64) -> Value {
     serde_json::from_str(&get(cluster, node, "/overview")).unwrap()
 }
 

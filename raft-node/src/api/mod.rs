@@ -7,6 +7,7 @@
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
+//! - `topic_shares`: what `recent` reports about topics and Kafka gateways.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `assignments`: which worker should claim a partition; `rosters`: the workers that have asked.
 //! - `split_guard`: which logs a split must not separate.
@@ -54,5 +55,6 @@ mod split_guard;
 mod splits;
 mod status;
 mod tables;
+mod topic_shares;
 #[cfg(feature = "planted")]
 mod torn_batch;

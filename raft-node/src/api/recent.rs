@@ -3,14 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::admin::v1::{self as wire, RecentResponse};
-use quorate_state_machine::{
-    outcome::LogDescription,
-    read::CursorDescription,
-    types::{GroupId, LogName},
+use quorate_proto::{
+    admin::v1::{self as wire, RecentResponse},
+    v1::LogInfo,
 };
+use quorate_state_machine::{read::CursorDescription, types::LogName};
 
-use super::{access::Caller, admin::Admin, errors::ApiError, logs};
+use super::{
+    access::Caller,
+    admin::Admin,
+    errors::ApiError,
+    logs,
+    topic_shares::{GATEWAYS_LOG, Shares, gateway},
+};
 use crate::{
     advice,
     alarms::{alarm::Alarm, leaders::LeaderChange},
@@ -67,19 +72,31 @@ fn leader_change(change: LeaderChange) -> wire::LeaderChange {
     }
 }
 
-/// The logs of a group with the number of their cursors.
-fn logs_of(group: &Group) -> Result<Vec<(LogDescription, usize)>, ApiError> {
+/// A log with its attributes, and its first cursors.
+struct Examined {
+    log: LogInfo,
+    cursors: Vec<CursorDescription>,
+}
+
+fn logs_of(group: &Group) -> Result<Vec<Examined>, ApiError> {
     let view = group.view()?;
     let listed = view.list("", None, LOGS)?;
     let changed =
         group.recent().changed_lately(LOGS).into_iter().filter(|log| view.owns(&log.name));
-    let logs: BTreeMap<_, _> =
-        listed.into_iter().chain(changed).map(|log| (log.incarnation, log)).collect();
-    let counted = logs.into_values().map(|log| {
-        let cursors = view.cursors(&log, None, CURSORS)?.len();
-        Ok((log, cursors))
-    });
-    counted.collect()
+    let gateways = view.list(GATEWAYS_LOG, None, 1)?;
+    let logs = listed.into_iter().chain(changed).chain(gateways);
+    let logs: BTreeMap<_, _> = logs.map(|log| (log.incarnation, log)).collect();
+    let mut examined = Vec::new();
+    for mut log in logs.into_values() {
+        if log.attributes_version > 0 {
+            // A log that has changed lately may be newer than the view, or deleted.
+            let Some(stored) = view.log(&log.name)? else { continue };
+            log = view.with_attributes(stored)?;
+        }
+        let cursors = view.cursors(&log, None, CURSORS)?;
+        examined.push(Examined { log: logs::info(group.id, &log), cursors });
+    }
+    Ok(examined)
 }
 
 impl Admin {
@@ -103,15 +120,25 @@ impl Admin {
         led.retain(|group| group.role() == Role::Leader);
         let limit = MEASURED_CURSORS / led.len().max(1);
         let (mut activity, mut cursors) = (Vec::new(), Vec::new());
+        let mut topics = Vec::new();
+        let mut kafka_gateways = Vec::new();
         for group in led {
-            let id: GroupId = group.id;
             cursors.push(self.group_cursors(caller, group.clone(), limit).await?);
-            for (log, cursors) in runtime::blocking(move || logs_of(&group)).await? {
-                if self.context.access.may_see(&self.context, caller, log.name.as_str())? {
-                    let cursors = cursors as u32;
-                    activity.push(wire::LogActivity { log: Some(logs::info(id, &log)), cursors });
+            let idle_ms = self.context.access.wall_ms().saturating_sub(group.view()?.log_time().0);
+            let mut shares = Shares::new(limit);
+            for Examined { log, cursors } in runtime::blocking(move || logs_of(&group)).await? {
+                if !self.context.access.may_see(&self.context, caller, &log.name)? {
+                    continue;
                 }
+                shares.add(&log, &cursors, cursors.len() == CURSORS);
+                if log.name == GATEWAYS_LOG {
+                    kafka_gateways
+                        .extend(cursors.iter().filter_map(|found| gateway(found, idle_ms)));
+                }
+                let log = Some(LogInfo { attributes: None, ..log });
+                activity.push(wire::LogActivity { log, cursors: cursors.len() as u32 });
             }
+            topics.extend(shares.finish());
         }
         Ok(RecentResponse {
             until_ms: history.until_ms,
@@ -122,7 +149,8 @@ impl Admin {
             leader_changes: monitor.leader_changes().into_iter().map(leader_change).collect(),
             logs: activity,
             cursors,
-            ..RecentResponse::default()
+            topics,
+            kafka_gateways,
         })
     }
 

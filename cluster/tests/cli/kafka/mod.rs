@@ -6,4 +6,5 @@ pub mod groups;
 pub mod harness;
 mod produce;
 mod security;
+mod status_page;
 mod topics;

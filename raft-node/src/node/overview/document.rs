@@ -19,6 +19,7 @@ use super::{
     history::{History, Size},
     logs::Logs,
     placement::{Placement, is_behind},
+    topics::{Gateway, Topics, gateways},
     verdict::{self, Missing, Verdict},
 };
 use crate::{
@@ -47,6 +48,8 @@ pub(super) struct Document {
     history: History,
     leader_changes: Vec<Change>,
     cursors: Cursors,
+    topics: Topics,
+    kafka_gateways: Vec<Gateway>,
     archives: Vec<Archive>,
     logs: Logs,
     /// The worst of all nodes that answer.
@@ -271,6 +274,8 @@ impl Document {
             leader_changes: changes
                 .update(recent.clone().flat_map(|recent| &recent.leader_changes)),
             cursors: Cursors::of(recent.clone(), size.groups, logs.shown),
+            topics: Topics::of(recent.clone(), logs.shown),
+            kafka_gateways: gateways(recent.clone(), logs.shown),
             history: History::of(recent, size),
             alarms,
             archives,

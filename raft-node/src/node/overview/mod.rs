@@ -4,6 +4,7 @@
 //! - `history`: joins the last 15 minutes of all nodes.
 //! - `logs`: the busiest and the largest logs.
 //! - `cursors`: the cursors that lag most.
+//! - `topics`: the topics with their lag, and the Kafka gateways.
 //! - `placement`: which nodes have each group, and the moves.
 //! - `document`: what the page shows, as JSON.
 //!
@@ -14,6 +15,7 @@ mod document;
 mod history;
 mod logs;
 mod placement;
+mod topics;
 mod verdict;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -1,0 +1,80 @@
+//! What one group holds of each topic, and the Kafka gateways. The status page adds up the shares.
+
+use std::collections::BTreeMap;
+
+use quorate_proto::{
+    admin::v1::{ConsumerShare, KafkaGateway, TopicShare},
+    topics::{self, Mark},
+    v1::LogInfo,
+};
+use quorate_state_machine::{cursor::is_consumer, read::CursorDescription};
+
+/// A Kafka gateway holds a claim on the cursor of this log that is named after its id. The cursor's
+/// state is its address.
+pub(super) const GATEWAYS_LOG: &str = "_kafka/brokers";
+
+/// `idle_ms` is the time since the group's last entry. Only entries advance the clock of leases, and
+/// none may follow the last gateway's exit.
+pub(super) fn gateway(found: &CursorDescription, idle_ms: u64) -> Option<KafkaGateway> {
+    let now = found.now.saturating_add(idle_ms);
+    Some(KafkaGateway {
+        id: found.name.as_str().parse().ok()?,
+        address: str::from_utf8(&found.cursor.state).ok()?.to_owned(),
+        up: found.cursor.claims.iter().any(|claim| claim.expires_ms > now),
+    })
+}
+
+/// The shares of one group.
+pub(super) struct Shares {
+    /// By the topic's name and id.
+    topics: BTreeMap<(String, String), TopicShare>,
+    /// How many more consumers fit into the answer.
+    consumers_left: usize,
+}
+
+impl Shares {
+    pub fn new(max_consumers: usize) -> Self {
+        Self { topics: BTreeMap::new(), consumers_left: max_consumers }
+    }
+
+    /// Counts a log, if it is a partition. `truncated`: it may have more cursors than these.
+    pub fn add(&mut self, log: &LogInfo, cursors: &[CursorDescription], truncated: bool) {
+        let first = || {
+            let id = topics::attribute(log, topics::ID)?;
+            Some(Mark { topic: &log.name, index: 0, id })
+        };
+        let Some(Mark { topic, index, id }) = Mark::of(log).or_else(first) else { return };
+        let new = || TopicShare {
+            name: topic.to_owned(),
+            id: id.to_owned(),
+            group: log.group,
+            ..TopicShare::default()
+        };
+        let share = self.topics.entry((topic.to_owned(), id.to_owned())).or_insert_with(new);
+        if index == 0 {
+            share.partitions = topics::partition_count(log);
+        }
+        let records = log.next_offset - log.start_offset;
+        share.logs += 1;
+        share.records += records;
+        share.bytes += log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes);
+        share.truncated |= truncated;
+        for found in cursors.iter().filter(|found| is_consumer(found.name.as_str())) {
+            let name = found.name.as_str();
+            let done_records = records.saturating_sub(found.records);
+            match share.consumers.binary_search_by(|known| known.cursor.as_str().cmp(name)) {
+                Ok(at) => share.consumers[at].done_records += done_records,
+                Err(_) if self.consumers_left == 0 => share.truncated = true,
+                Err(at) => {
+                    self.consumers_left -= 1;
+                    let consumer = ConsumerShare { cursor: name.to_owned(), done_records };
+                    share.consumers.insert(at, consumer);
+                }
+            }
+        }
+    }
+
+    pub fn finish(self) -> impl Iterator<Item = TopicShare> {
+        self.topics.into_values()
+    }
+}
