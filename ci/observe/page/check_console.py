@@ -23,6 +23,10 @@ class Console(Tab):
     def lists(self, offsets: Iterable[int]) -> None:
         self.wait(f"{OFFSETS} === '{','.join(map(str, offsets))}'")
 
+    def has(self, selector: str, texts: list[str]) -> None:
+        found = f"[...document.querySelectorAll({json.dumps(selector)})].map(element => element.textContent)"
+        self.wait(f"JSON.stringify({found}) === JSON.stringify({json.dumps(texts)})")
+
     def go(self, fragment: str) -> None:
         self.run(f"location.hash = {json.dumps(fragment)}")
 
@@ -76,13 +80,13 @@ def logs_are_searched_by_any_part_of_their_names(browser: Browser, cluster: Clus
             cluster.call("PUT", name)
         tab.enter("search", "tenant/")
         tab.wait("document.querySelector('tbody a')?.textContent === 'tenant/000'")
-        tab.shows("100 logs so far")
+        tab.shows("100 names so far")
         tab.choose("Search further")
-        tab.shows("106 logs")
+        tab.shows("106 names")
         assert tab.texts("tbody a") == names[:-1]
         assert tab.run("document.activeElement.textContent") == "tenant/100"
         tab.go("#/?q=xxx")
-        tab.shows("1 log\n")
+        tab.shows("1 name\n")
         tab.check_layout(pictures, "logs")
         tab.enter("search", "missing")
         tab.shows("No log that you may read has this in its name.")
@@ -156,7 +160,7 @@ def rows_are_looked_up_and_listed_by_prefix(browser: Browser, cluster: Cluster, 
         tab.go("#/logs/eu%2Fusers/rows?key=")
         tab.lists([30])
         tab.enter("prefix", "x")
-        tab.shows("No key begins like this.")
+        tab.shows("No key of this table begins like this.")
         tab.go("#/logs/plain")
         tab.lists([0])
         assert tab.texts(".tabs a:not([hidden])") == ["Records", "Live", "Cursors"]
@@ -246,7 +250,7 @@ def cursors_show_lag_workers_and_dead_letters(browser: Browser, cluster: Cluster
         move = {"claim": claim, "offset": 0, "log": "jobs/dead", "attempts": 1, "error": MARKUP}
         cluster.call("POST", "jobs", "/cursors/senders/dead-letters", move)
         tab.shows("1 in jobs/dead")
-        name, offset, lag, _, workers, _ = tab.texts("tbody tr:first-child td")
+        name, offset, lag, _, _, workers, _ = tab.texts("tbody tr:first-child td")
         assert (name, offset, workers) == ("sendersshared", "1", MARKUP + "\\u202E")
         assert lag.startswith("4 records"), lag
         tab.check_layout(pictures, "cursors")
@@ -254,6 +258,70 @@ def cursors_show_lag_workers_and_dead_letters(browser: Browser, cluster: Cluster
         tab.shows(f"dead-letter-error: {MARKUP}")
         tab.choose("Go to the original record")
         tab.lists(range(5))
+
+
+def topic_with_lag(cluster: Cluster, name: str) -> None:
+    """Four partitions with 10, 20, 30 and 40 records. `billing` is 60 behind, and Kafka's `search` 90."""
+    create = ("topic", "create", name, "--partitions", "4", "--if-absent")
+    until(lambda: cluster.run(*create).returncode == 0, "there are no topics")
+    for index, log in enumerate([name, f"{name}/1", f"{name}/2", f"{name}/3"]):
+        for _ in range(index + 1):
+            cluster.append(log, numbered(range(10)))
+        cluster.call("PUT", log, "/cursors/billing", {"to": 10})
+    cluster.call("PUT", name, "/cursors/kafka:search", {"to": "end"})
+
+
+def it_opens_on_topics_tables_and_queues(browser: Browser, _: Cluster, pictures: Path) -> None:
+    with running(1) as cluster:
+        topic_with_lag(cluster, "orders")
+        for log in ["_kafka/brokers", "_kafka/groups/0", "audit", "mail", "orders/7"]:
+            cluster.append(log, numbered(range(3)))
+        cluster.call("PUT", "mail", "/cursors/senders", {"mode": "shared"})
+        cluster.call("PUT", "files", "", {"table": {}})
+        cluster.append("files", [{"key": "large", "value": "x" * 512_000}])
+        cluster.call("POST", "files", "/trim", {"before_offset": 1})
+        with console(browser, cluster.url) as tab:
+            tab.has("tbody a", ["orders", "files", "audit", "mail", "orders/7"])
+            tab.has("td.kind", ["topic4 partitions", "table", "log", "queue", "log"])
+            tab.has("tbody li", ["search: 90", "billing: 60", "senders: 3"])
+            assert tab.texts("[data-title=Records]")[:2] == ["100", "01 row"]
+            assert tab.texts("[data-title=Size]")[1] == "500 KiB"
+            tab.check_layout(pictures, "overview")
+            tab.choose("Show 2 internal logs")
+            tab.has("tbody a", ["_kafka/brokers", "_kafka/groups/0"])
+            tab.go("#/logs/files")
+            tab.shows("0 records, 500 KiB with its 1 row")
+            # Partitions must not vanish with the log that defines their topic.
+            cluster.call("DELETE", "orders")
+            tab.go("#/?q=orders")
+            tab.has("td.kind", ["partition", "partition", "partition", "log"])
+
+
+def a_topic_shows_its_partitions_and_the_lag_of_its_groups(browser: Browser, cluster: Cluster, pictures: Path) -> None:
+    topic_with_lag(cluster, "payments")
+    with console(browser, cluster.url, "#/?q=payments") as tab:
+        tab.shows("4 partitions")
+        tab.choose("payments")
+        tab.has("[data-title=Records]", ["10", "20", "30", "40"])
+        tab.has("[data-title=Lag]", ["60 records", "90 records"])
+        bars = "[...document.querySelectorAll('tr:first-child .bar')].map(bar => Math.round(bar.getBBox().height))"
+        assert tab.run(bars) == [0, 10, 20, 30]
+        cluster.call("PUT", "payments/3", "/cursors/billing", {"to": "end"})
+        tab.has("[data-title=Lag]", ["30 records", "90 records"])
+        assert tab.run("document.querySelector('.line').getBBox().height") == 15
+        cluster.call("POST", "payments/1", "/cursors/billing/claims", {"worker": MARKUP, "lease_ms": 120_000})
+        tab.shows(MARKUP)
+        tab.check_layout(pictures, "topic")
+        cluster.call("DELETE", "payments/2")
+        tab.shows("is lost")
+        tab.has("[data-title=Lag]", ["at least 10 records", "at least 60 records"])
+        tab.check_layout(pictures, "lost-partition")
+        cluster.append("payments/1", [{"value": "", "null_value": True, "record_timestamp_ms": 1_000_000_000_000}])
+        tab.choose("payments/1")
+        tab.shows("Only partition 1 of the topic payments")
+        tab.shows("Kafka: 2001-09-0")
+        assert tab.texts(".value")[-1] == "null"
+        tab.check_layout(pictures, "partition")
 
 
 def it_works_under_the_prefix_of_a_proxy(browser: Browser, cluster: Cluster, _: Path) -> None:
@@ -281,8 +349,8 @@ def a_secured_gateway_asks_for_a_token(browser: Browser, _: Cluster, pictures: P
         tab.choose("Live")
         cluster.append("orders/eu", ["new"])
         tab.lists([2, 1, 0])
-        tab.choose("All logs")
-        tab.shows("1 log\n")
+        tab.choose("Overview")
+        tab.shows("1 name\n")
         tab.enter("search", "salaries")
         tab.shows("by name")
         tab.choose('Open the log "salaries" by name')
@@ -316,6 +384,8 @@ TESTS = [
     any_record_is_shown_as_text,
     a_log_is_followed_through_restarts_and_gaps,
     cursors_show_lag_workers_and_dead_letters,
+    it_opens_on_topics_tables_and_queues,
+    a_topic_shows_its_partitions_and_the_lag_of_its_groups,
     it_works_under_the_prefix_of_a_proxy,
     a_secured_gateway_asks_for_a_token,
 ]

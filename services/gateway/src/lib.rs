@@ -10,6 +10,7 @@
 //! | `body` | the JSON bodies of other requests |
 //! | `append`, `atomic`, `read`, `tail`, `logs`, `cursors`, `claims` | the operations, each with its route |
 //! | `table` | the operations on the rows of tables |
+//! | `topics` | listing, describing and changing topics |
 //! | `console/` | the page at `/` |
 //! | `answers`, `problem` | what answers and refusals have in common |
 //! | `callers` | as whom the gateway calls the cluster |
@@ -38,6 +39,7 @@ mod table;
 mod tail;
 mod topic_claims;
 mod topic_records;
+mod topics;
 mod upload;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -75,6 +77,7 @@ const OPENAPI: &str = include_str!("openapi.json");
 const OPERATIONS: &[&[Operation]] = &[
     operations::FILES,
     logs::OPERATIONS,
+    topics::OPERATIONS,
     append::OPERATIONS,
     read::OPERATIONS,
     tail::OPERATIONS,

@@ -68,6 +68,8 @@ pub const FILES: &[Operation] = &[
     file("/openapi.json", "application/json", super::OPENAPI),
     file("/", "text/html; charset=utf-8", include_str!("console/index.html")),
     file("/console.js", "text/javascript; charset=utf-8", include_str!("console/console.js")),
+    file("/elements.js", "text/javascript; charset=utf-8", include_str!("console/elements.js")),
+    file("/topics.js", "text/javascript; charset=utf-8", include_str!("console/topics.js")),
     file("/console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
 ];
 

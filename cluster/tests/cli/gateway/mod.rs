@@ -13,4 +13,5 @@ mod table_reads;
 mod tables;
 mod tails;
 mod tokens;
+mod topics;
 mod workers;

@@ -3,10 +3,17 @@
 // Everything that comes from the cluster reaches the page as text nodes, never as markup. Requests are GETs to
 // relative URLs, so the console works under a proxy's prefix. The view is in the URL's fragment:
 //
-//   #/?q=TEXT                                     search the logs
+//   #/?q=TEXT                                     search the topics, tables, queues and logs
+//   #/topics/NAME                                 the partitions and consumer groups of a topic
 //   #/logs/NAME?from=N, ?before=N, ?since=TIME    a page of records; without a parameter, the newest
 //   #/logs/NAME/rows?key=KEY, ?prefix=TEXT&page=…  the row of one key of a table, or a page of its rows
 //   #/logs/NAME/live, #/logs/NAME/cursors
+
+import {
+  age, button, command, count, empty, field, fill, focusable, focusKey, h, localTime, logLink, notice, parseSince, plural, size, table,
+  topicLink, visible, withQuery,
+} from './elements.js';
+import { Catalog, entryColumns, LagHistory, partitionOf, showConsumers, sizeOf, topicSummary, topicView } from './topics.js';
 
 const PAGE_RECORDS = 25;
 const PAGE_LOGS = 100;
@@ -21,7 +28,9 @@ const LIVE_PAINT_MS = 200;
 /** The gateway sends an event at least every 5 s, so a stream that is silent for this long is broken. */
 const LIVE_SILENCE_MS = 20_000;
 const MAX_BACKOFF_MS = 8000;
-const CURSORS_POLL_MS = 3000;
+const POLL_MS = 3000;
+/** The list asks for the consumers of this many rows at a time. A browser has six connections. */
+const LIST_REQUESTS = 4;
 const MAX_CURSORS = 500;
 /** Longer values are cut off until the user asks for all. */
 const PREVIEW = { characters: 2000, lines: 30, bytes: 128 };
@@ -33,107 +42,9 @@ const LOG_NAME = /^[\w./:@{}-]{1,255}$/;
 let token = null;
 let formatJson = true;
 
-// ---- Elements ----
-
-/** Creates an element. Strings among the children become text; null and false are left out. */
-function h(tag, attributes, ...children) {
-  const element = document.createElement(tag);
-  for (const [name, value] of Object.entries(attributes ?? {})) {
-    if (typeof value === 'function') element.addEventListener(name, value);
-    else if (value != null && value !== false) element.setAttribute(name, value === true ? '' : value);
-  }
-  return fill(element, children);
-}
-
-function fill(element, ...children) {
-  element.replaceChildren();
-  for (const child of children.flat(Infinity)) {
-    if (child != null && child !== false) element.append(child);
-  }
-  return element;
-}
-
-/** Controls with the same `data-focus` stand for each other when a view is drawn again. */
-const focusKey = () => document.activeElement?.dataset?.focus;
-const focusable = key => key && document.querySelector(`[data-focus="${CSS.escape(key)}"]`);
-
-const button = (label, click) => h('button', { type: 'button', click }, label);
-const notice = (...content) => h('p', { class: 'notice' }, content);
-const empty = (...content) => h('p', { class: 'empty' }, content);
-const command = text => h('code', null, text);
-
-/** `columns` are [title, item => content, class]. The roles keep it a table when CSS turns its rows into cards. */
-function table(columns, items) {
-  const heads = columns.map(([title, , kind]) => h('th', { role: 'columnheader', class: kind }, title));
-  const cells = item => columns.map(([title, cell, kind]) => h('td', { role: 'cell', class: kind, 'data-title': title }, cell(item)));
-  return h('table', { role: 'table' },
-    h('thead', null, h('tr', { role: 'row' }, heads)),
-    h('tbody', null, items.map(item => h('tr', { role: 'row' }, cells(item)))));
-}
-
-/** A form with one field. `submit` gets its text, trimmed and as typed, and returns a message if that is invalid. */
-function field(label, action, attributes, submit) {
-  const input = h('input', {
-    autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', 'data-focus': attributes.id, ...attributes,
-    input: () => input.setCustomValidity(''),
-  });
-  const submitted = event => {
-    event.preventDefault();
-    input.setCustomValidity(submit(input.value.trim(), input.value) ?? '');
-    input.reportValidity();
-  };
-  return h('form', { class: 'wide', submit: submitted }, h('label', { for: attributes.id }, label), input, h('button', null, action));
-}
-
-// ---- Numbers and times ----
-
-const count = number => number.toLocaleString('en');
-const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? '' : 's'}`;
-
-function size(bytes) {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
-  const power = Math.min(Math.floor(Math.log2(bytes || 1) / 10), units.length - 1);
-  const scaled = bytes / 1024 ** power;
-  return `${scaled.toLocaleString('en', { maximumFractionDigits: scaled < 10 ? 1 : 0 })} ${units[power]}`;
-}
-
-function age(ms) {
-  const seconds = Math.max(Math.floor((Date.now() - ms) / 1000), 0);
-  const [length, unit] = [[86400, 'days'], [3600, 'h'], [60, 'min']].find(([length]) => seconds >= 2 * length) ?? [1, 's'];
-  return `${count(Math.floor(seconds / length))} ${unit}`;
-}
-
-/** In the browser's time zone, and in the form that the time field accepts. */
-function localTime(ms) {
-  const shifted = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
-  return Number.isNaN(shifted.getTime()) ? String(ms) : shifted.toISOString().slice(0, -1).replace('T', ' ');
-}
-
-/** The gateway's `since` for an age, a date, a time of today or Unix milliseconds; null if `text` is none of them. */
-function parseSince(text) {
-  if (/^(\d+(ms|[smhd]) ?)+$/.test(text) || /^\d{12,14}$/.test(text)) return text;
-  if (/^\d\d:\d\d/.test(text)) text = `${localTime(Date.now()).slice(0, 10)} ${text}`;
-  if (!/^\d{4}-\d\d-\d\d/.test(text)) return null;
-  // A date alone would be read as UTC.
-  const ms = Date.parse(text.length === 10 ? `${text}T00:00` : text.replace(' ', 'T'));
-  return Number.isNaN(ms) ? null : String(Math.max(ms, 0));
-}
-
 // ---- Records as text ----
 
-/** Characters that are invisible or reorder text, except for a joiner between emoji. */
-const INVISIBLE = /((?:(?![\n\t]|(?<=[\p{Extended_Pictographic}\p{Emoji_Modifier}\ufe0f])\u200d\p{Extended_Pictographic})[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]){1,256})/u;
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"(?:\s*:)?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s{}[\],]+/g;
-
-function escaped(character) {
-  const code = character.codePointAt(0).toString(16).toUpperCase();
-  return character === '\r' ? '\\r' : code.length > 4 ? `\\u{${code}}` : `\\u${code.padStart(4, '0')}`;
-}
-
-/** Text in which invisible characters are shown as escapes. */
-function visible(text) {
-  return text.split(INVISIBLE).map((part, i) => (i % 2 ? h('span', { class: 'escape' }, [...part].map(escaped).join('')) : part));
-}
 
 function isJsonDocument(text) {
   if (!/^\s*[{[]/.test(text)) return false;
@@ -208,8 +119,9 @@ function bytesView(text, base64, asJson = false) {
 }
 
 function headersView(headers) {
-  const pieces = headers.flatMap(({ name, value, value_base64: base64 }, i) => [
-    [i ? '\n' : ''], [name, 'name'], [': '], base64 == null ? [value, 'text'] : [`binary, base64 ${base64}`, 'tag plain'],
+  const pieces = headers.flatMap(({ name, value, value_base64: base64, null_value: isNull }, i) => [
+    [i ? '\n' : ''], [name, 'name'], [': '],
+    isNull ? ['null', 'tag plain'] : base64 == null ? [value, 'text'] : [`binary, base64 ${base64}`, 'tag plain'],
   ]);
   const [log, offset] = ['dead-letter-log', 'dead-letter-offset'].map(name => headers.find(header => header.name === name)?.value ?? '');
   return [
@@ -223,13 +135,15 @@ function recordView(log, record) {
   return h('li', { class: 'record' },
     h('div', null,
       h('a', { class: 'offset', href: logLink(log, '', { from: record.offset }), 'aria-label': `Offset ${record.offset}` }, String(record.offset)),
-      h('time', { title: `${record.timestamp_ms} ms since 1970` }, localTime(record.timestamp_ms))),
+      h('time', { title: `${record.timestamp_ms} ms since 1970` }, localTime(record.timestamp_ms)),
+      record.record_timestamp_ms != null && h('time', { class: 'produced', title: `The producer's timestamp: ${record.record_timestamp_ms} ms since 1970` },
+        `Kafka: ${localTime(record.record_timestamp_ms)}`)),
     h('dl', null,
       (record.key ?? record.key_base64) != null && entry('Key', bytesView(record.key, record.key_base64)),
       record.headers?.length > 0 && entry('Headers', headersView(record.headers)),
       entry('Value', record.deleted
         ? h('span', { class: 'tag' }, 'deletion of the key')
-        : bytesView(record.value, record.value_base64, formatJson))));
+        : record.null_value ? h('span', { class: 'tag plain' }, 'null') : bytesView(record.value, record.value_base64, formatJson))));
 }
 
 const trimmedText = (from, to) =>
@@ -247,16 +161,13 @@ class Problem extends Error {
 
 const unreachable = () => new Problem({ detail: 'check your connection, and that the gateway is running' });
 
-function withQuery(path, parameters = {}) {
-  const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value != null && value !== '')).toString();
-  return query ? `${path}?${query}` : path;
-}
-
 function logPath(name, rest = '') {
   // Browsers resolve these as path segments, even when they are percent-encoded.
   if (name === '.' || name === '..') throw new Problem({ status: 400, detail: 'a browser cannot address a log with this name; use quorate read' });
   return `v1/logs/${encodeURIComponent(name)}${rest}`;
 }
+
+const topicPath = name => logPath(name).replace('logs', 'topics');
 
 /** Returns a successful response, or throws a Problem. */
 async function get(path, parameters, signal, headers = {}) {
@@ -333,7 +244,7 @@ const sentence = text => visible(`${text.charAt(0).toUpperCase()}${text.slice(1)
 
 function problemView(error) {
   const titles = {
-    LOG_NOT_FOUND: 'There is no such log',
+    LOG_NOT_FOUND: 'There is no such log or topic',
     LOG_RECREATED: 'The log was deleted and created again',
     NOT_ALLOWED: 'You are not allowed to read this',
   };
@@ -380,12 +291,10 @@ function askForToken(refusal) {
 
 // ---- The list of logs ----
 
-const logLink = (name, tab = '', parameters = {}) => withQuery(`#/logs/${encodeURIComponent(name)}${tab && `/${tab}`}`, parameters);
-
 /** Yields [logs, whether more may follow, missing groups]: first the names that begin with `text`, then those that contain it. */
 async function* searchLogs(text, signal) {
   const contains = ({ name }) => !name.startsWith(text) && name.toLowerCase().includes(text.toLowerCase());
-  const passes = [[{ prefix: text, limit: PAGE_LOGS }, () => true]];
+  const passes = [[{ prefix: text, limit: SEARCH_PAGE_LOGS }, () => true]];
   // The cluster searches only by prefix.
   if (text) passes.push([{ limit: SEARCH_PAGE_LOGS }, contains]);
   for (const [i, [parameters, matches]] of passes.entries()) {
@@ -398,29 +307,39 @@ async function* searchLogs(text, signal) {
   }
 }
 
-const LOG_COLUMNS = [
-  ['Log', log => h('a', { href: logLink(log.name), 'data-focus': `log ${log.name}` }, log.name)],
-  ['Records', log => count(log.records), 'number'],
-  ['Size', log => size(log.stored_bytes), 'number'],
-  ['Last append', log => (log.next_offset ? `${age(log.last_timestamp_ms)} ago` : 'never'), 'number'],
-];
+/** Fills in the consumers and the totals of these rows, which take a request each. */
+function describeEntries(entries, signal) {
+  const left = [...entries];
+  async function work() {
+    while (left.length && !signal.aborted) {
+      const entry = left.shift();
+      try {
+        showConsumers(entry, await getJson(topicPath(entry.name), {}, signal));
+      } catch (error) {
+        fill(entry.cells.consumers, h('span', { class: 'soft', title: error.message }, 'unknown'));
+      }
+    }
+  }
+  for (let i = 0; i < LIST_REQUESTS; i++) work();
+}
 
 async function showMatches(text, results, status, signal) {
   const logs = [];
+  const catalog = new Catalog(text);
+  let unread = true;
   const missing = new Set();
   const search = searchLogs(text, signal);
   const byName = () => LOG_NAME.test(text) && !logs.some(log => log.name === text) &&
     h('p', null, h('a', { href: logLink(text) }, `Open the log "${text}" by name`));
   async function load() {
     const before = logs.length;
-    let more = true;
     fill(status, 'Searching …');
     try {
-      for (let pages = 0; more && pages < SEARCH_PAGES && logs.length < before + PAGE_LOGS; pages++) {
+      for (let pages = 0; unread && pages < SEARCH_PAGES && catalog.waiting < PAGE_LOGS; pages++) {
         const [found, hasMore, groups] = (await search.next()).value;
-        logs.push(...found);
+        found.forEach(log => catalog.add(log));
         groups.forEach(group => missing.add(group));
-        more = hasMore;
+        unread = hasMore;
       }
     } catch (error) {
       if (signal.aborted) return;
@@ -429,20 +348,24 @@ async function showMatches(text, results, status, signal) {
       results.append(byName() || '');
       return;
     }
+    logs.push(...catalog.take(PAGE_LOGS));
+    describeEntries(logs.slice(before), signal);
+    const more = unread || catalog.waiting > 0;
     const hadFocus = results.contains(document.activeElement);
     const next = more && button(text ? 'Search further' : 'Show more', () => {
       next.ariaDisabled = 'true';
       if (status.textContent !== 'Searching …') load();
     });
-    fill(status, `${plural(logs.length, 'log')}${more ? ' so far' : ''}`);
+    fill(status, `${plural(logs.length, 'name')}${more ? ' so far' : ''}`);
     fill(results,
       missing.size > 0 && h('p', { class: 'notice' },
         `This list is incomplete: the logs of ${missing.size > 1 ? 'groups' : 'group'} ${[...missing].join(', ')} are unavailable.`),
-      logs.length > 0 && table(LOG_COLUMNS, logs),
+      logs.length > 0 && table(entryColumns, logs),
       !logs.length && !more && !missing.size && (text
         ? empty('No log that you may read has this in its name.')
-        : empty('There are no logs that you may read. To create one: ', command('quorate log create orders'))),
+        : empty('There is nothing that you may read yet. To create a topic: ', command('quorate topic create orders --partitions 4'))),
       next && h('p', null, next),
+      catalog.internal > 0 && h('p', null, h('a', { class: 'soft', href: '#/?q=_' }, `Show ${plural(catalog.internal, 'internal log')}`)),
       !logs.length && byName());
     if (hadFocus) (focusable(`log ${(logs[before] ?? logs.at(-1))?.name}`) ?? results.querySelector('button, a'))?.focus();
   }
@@ -466,7 +389,7 @@ function showLogs(query, signal) {
   const attributes = { id: 'search', type: 'search', value: text, maxlength: 255, placeholder: 'all or part of it' };
   const form = field('Name', 'Search', attributes, typed => void search(typed, 0));
   form.addEventListener('input', event => search(event.target.value.trim(), SEARCH_DELAY_MS));
-  fill(main, h('h1', { tabindex: -1 }, 'Logs'), form, status, results);
+  fill(main, h('h1', { tabindex: -1 }, 'Topics, tables and queues'), form, status, results);
   search(text, 0);
 }
 
@@ -588,10 +511,11 @@ async function showRows(log, content, signal, query) {
     return;
   }
   const [path, key, prefix, page] = [logPath(log.name, '/rows'), query.get('key'), query.get('prefix') ?? '', query.get('page')];
+  const unit = partitionOf(log) ? 'partition' : 'table';
   // A key sorts first among those that it is a prefix of. Unlike /row, a scan also returns the time and the headers.
   const [target, nothing] = key == null
-    ? [withPrefix(path, prefix, { page, limit: PAGE_RECORDS, max_staleness: 0 }), prefix ? 'No key begins like this.' : 'This table has no rows.']
-    : [withPrefix(path, key, { limit: 1, max_staleness: 0 }), 'This key has no row.'];
+    ? [withPrefix(path, prefix, { page, limit: PAGE_RECORDS, max_staleness: 0 }), prefix ? `No key of this ${unit} begins like this.` : `This ${unit} has no rows.`]
+    : [withPrefix(path, key, { limit: 1, max_staleness: 0 }), `This key has no row${partitionOf(log) ? ' in this partition. Another partition of the topic may have it' : ''}.`];
   const answer = await getJson(target, {}, signal);
   const rows = answer.rows.filter(row => key == null || keyLength(row) === keyBytes(key).length);
   const next = key == null && answer.next_page;
@@ -694,7 +618,7 @@ function workersView({ claims }) {
     h('li', null, h('bdi', { class: 'data' }, visible(worker || 'unnamed')), !left && h('small', null, 'lease expired'))));
 }
 
-function cursorColumns(log) {
+function cursorColumns(log, lags) {
   const link = (key, href, text) => h('a', { href, 'data-focus': key }, text);
   return [
     ['Cursor', ({ name, mode }) => [h('span', null, name), h('small', null, mode)]],
@@ -703,6 +627,7 @@ function cursorColumns(log) {
       cursor.behind_records ? [plural(cursor.behind_records, 'record'), h('small', null, size(cursor.behind_bytes))] : 'none',
       cursor.missed_records > 0 && h('small', { class: 'warning' }, `${count(cursor.missed_records)} trimmed unread`),
     ], 'number'],
+    ['Trend', ({ name }) => lags.chart(name)],
     ['Oldest waiting', ({ oldest_ms: oldest }) => (oldest == null ? '–' : age(oldest)), 'number'],
     ['Workers', workersView],
     ['Dead letters', ({ name, dead_letters: moved, dead_letter_log: target }) =>
@@ -710,23 +635,33 @@ function cursorColumns(log) {
   ];
 }
 
-async function showCursors(log, content, signal) {
+function showCursors(log, content, signal) {
+  const lags = new LagHistory();
+  return showPolled(logPath(log.name, '/cursors'), content, signal, ({ cursors }) => {
+    cursors.sort((a, b) => b.behind_records - a.behind_records);
+    lags.add(cursors.map(cursor => [cursor.name, cursor.behind_records]));
+    return [
+      cursors.length
+        ? table(cursorColumns(log.name, lags), cursors.slice(0, MAX_CURSORS))
+        : empty('This log has no cursors. A worker creates one, for example with ', command('quorate consume')),
+      cursors.length > MAX_CURSORS && h('small', null, `The ${MAX_CURSORS} of ${count(cursors.length)} cursors that lag most.`),
+    ];
+  });
+}
+
+/** Shows what `draw` makes of the answer at `path`, and keeps it up to date. */
+async function showPolled(path, content, signal, draw) {
   const [failure, results] = [h('div'), h('div', { class: 'stack' })];
   async function refresh() {
-    const { cursors } = await getJson(logPath(log.name, '/cursors'), {}, signal);
-    cursors.sort((a, b) => b.behind_records - a.behind_records);
+    const answer = await getJson(path, {}, signal);
     const key = results.contains(document.activeElement) && focusKey();
     fill(failure);
-    fill(results,
-      cursors.length
-        ? table(cursorColumns(log.name), cursors.slice(0, MAX_CURSORS))
-        : empty('This log has no cursors. A worker creates one, for example with ', command('quorate consume')),
-      cursors.length > MAX_CURSORS && h('small', null, `The ${MAX_CURSORS} of ${count(cursors.length)} cursors that lag most.`));
+    fill(results, draw(answer));
     if (key) focusable(key)?.focus({ preventScroll: true });
   }
   async function poll() {
     for (;;) {
-      await sleep(CURSORS_POLL_MS, signal);
+      await sleep(POLL_MS, signal);
       if (signal.aborted) return;
       // Drawing again would drop the text that the user has selected.
       if (document.hidden || getSelection().type === 'Range') continue;
@@ -763,6 +698,21 @@ function startView(title) {
   return view.signal;
 }
 
+async function showTopic(name, query, signal) {
+  const summary = h('p', { class: 'soft' }, '\u00a0');
+  const content = h('div', { class: 'stack' }, h('p', { class: 'soft', role: 'status' }, 'Loading …'));
+  const lags = new LagHistory();
+  fill(main, h('div', null, h('a', { class: 'soft', href: '#/' }, 'Overview'), h('h1', { tabindex: -1 }, visible(name)), summary), content);
+  try {
+    await showPolled(topicPath(name), content, signal, topic => {
+      fill(summary, topicSummary(topic));
+      return topicView(topic, lags, Math.max(parseInt(query.get('from')) || 0, 0));
+    });
+  } catch (error) {
+    report(error, content, signal);
+  }
+}
+
 async function showLog(name, tab, query, signal) {
   const summary = h('p', { class: 'soft' }, '\u00a0');
   const content = h('div', { class: 'stack' }, h('p', { class: 'soft', role: 'status' }, 'Loading …'));
@@ -771,7 +721,7 @@ async function showLog(name, tab, query, signal) {
   const rowsTab = tabs[[...TABS.keys()].indexOf('rows')];
   rowsTab.hidden = tab !== 'rows' && name !== lastTable;
   fill(main,
-    h('div', null, h('a', { class: 'soft', href: '#/' }, 'All logs'), h('h1', { tabindex: -1 }, visible(name)), summary),
+    h('div', null, h('a', { class: 'soft', href: '#/' }, 'Overview'), h('h1', { tabindex: -1 }, visible(name)), summary),
     h('nav', { class: 'tabs', 'aria-label': 'Views' }, tabs),
     tab === '' && jumpForms(name, query),
     tab === 'rows' && rowForms(name, query),
@@ -781,8 +731,10 @@ async function showLog(name, tab, query, signal) {
     lastTable = log.table && name;
     rowsTab.hidden = tab !== 'rows' && !log.table;
     // The other views refresh automatically, and would contradict these figures.
-    fill(summary, tab === '' ? `${plural(log.records, 'record')}, ${size(log.stored_bytes)}` : `Created ${localTime(log.created_ms).slice(0, 16)}`);
+    fill(summary, tab === '' ? `${plural(log.records, 'record')}, ${size(sizeOf(log))}${log.table ? ` with its ${plural(log.table.keys, 'row')}` : ''}` : `Created ${localTime(log.created_ms).slice(0, 16)}`);
     if (tab === 'rows' && log.table) fill(summary, `${plural(log.table.keys, 'row')}, ${size(log.table.bytes)}`);
+    const partition = partitionOf(log);
+    if (partition) summary.append(` · Only partition ${partition.index} of the topic `, h('a', { href: topicLink(partition.topic) }, partition.topic));
     await TABS.get(tab)[1](log, content, signal, query);
   } catch (error) {
     report(error, content, signal);
@@ -804,8 +756,9 @@ async function route() {
   const query = new URLSearchParams(search);
   const name = encoded && decoded(encoded);
   const key = focusKey();
-  const signal = startView(name ? `${name} · ${TABS.get(tab)[0]}` : 'Logs');
-  const shown = name ? showLog(name, tab, query, signal) : showLogs(query, signal);
+  const topic = decoded(/^\/topics\/(.+)$/.exec(path)?.[1] ?? '');
+  const signal = startView(name ? `${name} · ${TABS.get(tab)[0]}` : topic || 'Overview');
+  const shown = name ? showLog(name, tab, query, signal) : topic ? showTopic(topic, query, signal) : showLogs(query, signal);
   const heading = main.querySelector('h1');
   scrollTo(0, 0);
   (focusable(key) || heading).focus();

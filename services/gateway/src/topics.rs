@@ -1,0 +1,200 @@
+//! `/v1/topics` and `/v1/topics/NAME`.
+
+use std::collections::BTreeMap;
+
+use axum::{http::StatusCode, response::Response};
+use quorate_client::{
+    Error,
+    topic::{Change, Edit, Operation as Setting, Settings, Topic, TopicError, Topics},
+};
+use quorate_kit::views::topic::{self as view, Description};
+use quorate_proto::{refusals::Refusal, v1 as wire};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    answers, body,
+    call::number,
+    operations::{Input, Operation},
+    problem::Problem,
+    upload::Upload,
+};
+
+const TOPIC: &str = "/v1/topics/{name}";
+
+pub const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", "/v1/topics", |i| Box::pin(list(i))).query(&["prefix"]),
+    Operation::new("GET", TOPIC, |i| Box::pin(show(i))),
+    Operation::new("PUT", TOPIC, |i| Box::pin(put(i))),
+    Operation::new("PATCH", TOPIC, |i| Box::pin(patch(i))),
+    Operation::new("DELETE", TOPIC, |i| Box::pin(delete(i))),
+    Operation::new("GET", "/v1/topics/{name}/route", |i| Box::pin(route(i))).query(&["partition"]),
+];
+
+const OTHERS_WORK: &str = "the other partitions still work";
+
+/// The advice for logs doesn't fit: a log that is created by hand is no partition.
+fn problem(error: TopicError) -> Problem {
+    let advice = match error {
+        TopicError::Unknown(_) => "create the topic with PUT /v1/topics/NAME, or check its name",
+        TopicError::Lost { .. } => OTHERS_WORK,
+        TopicError::Exists(_) => "GET /v1/topics/NAME describes it, and PATCH adds partitions",
+        _ => return Error::from(error).into(),
+    };
+    Problem::from(Error::from(error)).advise(advice)
+}
+
+/// For a change of several steps that has passed its checks. Earlier steps stay in effect.
+fn interrupted(error: TopicError) -> Problem {
+    match error {
+        TopicError::Cluster(error) if error.is_retryable() => {
+            let message = format!("the change may be unfinished: {}", error.message());
+            let mut detail = Refusal::of(wire::ErrorKind::Unavailable).detail(message);
+            detail.set_effect(wire::Effect::Unknown);
+            Problem::from(Error::from_detail(detail)).advise("repeat the request to finish it")
+        }
+        error => problem(error),
+    }
+}
+
+/// A topic as `quorate topic describe --output json` shows it. Only the incarnations are text, as
+/// in the description of a log.
+async fn describe(topics: &Topics, topic: Topic) -> Response {
+    let mut document = Description::of(topics, topic).await.document();
+    for partition in document["partitions"].as_array_mut().into_iter().flatten() {
+        if let Some(incarnation) = partition.pointer_mut("/log/incarnation") {
+            *incarnation = incarnation.to_string().into();
+        }
+    }
+    answers::json(&document)
+}
+
+async fn list(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    let prefix = call.query("prefix", str::parse::<String>)?.unwrap_or_default();
+    let listing = client.topics().list(&prefix).await.map_err(problem)?;
+    Ok(answers::json(&view::list(&listing)))
+}
+
+async fn show(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    // A description must not continue an interrupted creation.
+    let topics = client.topics().dry_run(true);
+    let topic = topics.find_available(&call.log).await.map_err(problem)?;
+    Ok(describe(&topics, topic).await)
+}
+
+/// What a producer or a worker needs. Unlike a description, it doesn't wait for other partitions.
+async fn route(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    let index = call.query("partition", number::<u32>)?;
+    let topic = client.topics().find_available(&call.log).await.map_err(problem)?;
+    let mut document = json!({ "partition_count": topic.partitions });
+    if let Some(index) = index {
+        let log = match client.topics().partition(&topic, index).await {
+            // Another log has taken the name of a lost partition.
+            Err(TopicError::Blocked(why)) => {
+                return Err(Problem::of(wire::ErrorKind::LogNotFound, why).advise(OTHERS_WORK));
+            }
+            found => found.map_err(problem)?,
+        };
+        document["incarnation"] = log.incarnation.to_string().into();
+        document["log"] = log.name.into();
+    }
+    Ok(answers::json(&document))
+}
+
+/// What a topic can be set to. What is left out stays as it is.
+struct Wanted {
+    partitions: Option<u32>,
+    change: Change,
+}
+
+impl Wanted {
+    async fn read(upload: &mut Upload) -> Result<Self, Problem> {
+        #[derive(Default, Deserialize)]
+        #[serde(deny_unknown_fields, default)]
+        struct Request {
+            partitions: Option<u32>,
+            settings: BTreeMap<String, Value>,
+        }
+        let Request { partitions, settings } = body::read(upload, "the settings of a topic").await?;
+        let edit = |(name, value): (String, Value)| {
+            let operation = match value {
+                Value::Null => Setting::Reset,
+                Value::String(text) => Setting::Set(text),
+                other => Setting::Set(other.to_string()),
+            };
+            Edit { name, operation }
+        };
+        let edits = settings.into_iter().map(edit).collect();
+        Ok(Self { partitions, change: Change { replaces: false, edits } })
+    }
+
+    fn new_topic(&self, name: &str) -> Result<Topic, TopicError> {
+        let mut settings = Settings::default();
+        for Edit { name, operation } in &self.change.edits {
+            match operation {
+                Setting::Set(value) => settings.set(name, value)?,
+                _ => settings.reset(name)?,
+            }
+        }
+        Ok(Topic::new(name, self.partitions.unwrap_or(1), settings))
+    }
+
+    async fn apply(&self, topics: &Topics, name: &str) -> Result<(), TopicError> {
+        if !self.change.edits.is_empty() {
+            topics.configure(name, &self.change).await?;
+        }
+        if let Some(count) = self.partitions {
+            topics.grow(name, count).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Creates a topic, or changes the settings of the one that exists. It adds no partitions to that,
+/// because a program that only makes sure that its topic exists must not move keys.
+async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
+    let wanted = Wanted::read(upload).await?;
+    let name = &call.log;
+    let topics = client.topics();
+    let new = wanted.new_topic(name).map_err(problem)?;
+    let status = match topics.create(&new).await {
+        Ok(()) => StatusCode::CREATED,
+        Err(exists @ TopicError::Exists(_)) => {
+            let count = match topics.find(name).await {
+                Err(TopicError::Unknown(_)) => return Err(problem(exists)),
+                found => found.map_err(problem)?.partitions,
+            };
+            if wanted.partitions.is_some_and(|wanted| wanted != count) {
+                let message = format!("the topic {name:?} already exists, with {count} partitions");
+                return Err(problem(TopicError::Exists(message)));
+            }
+            let settings = Wanted { partitions: None, ..wanted };
+            settings.apply(&topics, name).await.map_err(interrupted)?;
+            StatusCode::OK
+        }
+        Err(error) => return Err(interrupted(error)),
+    };
+    let topic = topics.find(name).await.map_err(interrupted)?;
+    let mut answer = describe(&topics, topic).await;
+    *answer.status_mut() = status;
+    Ok(answer)
+}
+
+/// Changes the settings of a topic, and adds partitions. If either is invalid, nothing is changed.
+async fn patch(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
+    let wanted = Wanted::read(upload).await?;
+    let topics = client.topics();
+    wanted.apply(&topics.clone().dry_run(true), &call.log).await.map_err(problem)?;
+    wanted.apply(&topics, &call.log).await.map_err(interrupted)?;
+    let topic = topics.find(&call.log).await.map_err(interrupted)?;
+    Ok(describe(&topics, topic).await)
+}
+
+async fn delete(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    match client.topics().delete(&call.log).await {
+        Ok(()) => Ok(answers::no_content()),
+        // Programs repeat a 503 automatically, which could delete a later topic of this name.
+        Err(error) if error.is_outage() => Err(interrupted(error).with_status(StatusCode::CONFLICT)),
+        Err(error) => Err(problem(error)),
+    }
+}
