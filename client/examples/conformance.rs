@@ -7,6 +7,8 @@
 mod lock;
 #[path = "conformance/tables.rs"]
 mod tables;
+#[path = "conformance/topics.rs"]
+mod topics;
 
 use std::{collections::BTreeMap, error::Error as StdError, io, sync::mpsc, time::Duration};
 
@@ -65,6 +67,7 @@ enum Command {
     },
     Consume(Consume),
     Work(Work),
+    Topic(topics::Command),
 }
 
 #[derive(Clone, Deserialize)]
@@ -96,6 +99,8 @@ struct Work {
     attempts: u32,
     #[serde(default)]
     shared: bool,
+    #[serde(default)]
+    topic: bool,
     fail: Vec<String>,
     count: usize,
 }
@@ -166,6 +171,7 @@ async fn run(client: &Client, command: Command, careless: bool) -> Result<Value>
             consume(client, work).await?;
             json!({})
         }
+        Command::Topic(command) => topics::run(client, command).await?,
         Command::Work(command) => work(client, command).await?,
     })
 }
@@ -289,14 +295,14 @@ async fn consume(client: &Client, work: Consume) -> Result<()> {
 /// Handles `count` records, and fails those in `fail` until they are dead letters.
 async fn work(client: &Client, work: Work) -> Result<Value> {
     let (report, reported) = mpsc::channel();
-    let mut settings = client
-        .consume(&work.log, &work.cursor)
-        .dead_letter(work.attempts, &work.to)
-        .on_dead_letter(move |dead| {
-            let dead =
-                json!({"offset": dead.offset, "attempts": dead.attempts, "error": dead.error});
-            report.send(dead).expect("the receiver outlives the consumer");
-        });
+    let source = match work.topic {
+        true => client.consume_topic(&work.log, &work.cursor),
+        false => client.consume(&work.log, &work.cursor),
+    };
+    let mut settings = source.dead_letter(work.attempts, &work.to).on_dead_letter(move |dead| {
+        let dead = json!({"offset": dead.offset, "attempts": dead.attempts, "error": dead.error});
+        report.send(dead).expect("the receiver outlives the consumer");
+    });
     if work.shared {
         settings = settings.shared();
     }

@@ -115,7 +115,8 @@ impl Wanted {
             partitions: Option<u32>,
             settings: BTreeMap<String, Value>,
         }
-        let Request { partitions, settings } = body::read(upload, "the settings of a topic").await?;
+        let Request { partitions, settings } =
+            body::read(upload, "the settings of a topic").await?;
         let edit = |(name, value): (String, Value)| {
             let operation = match value {
                 Value::Null => Setting::Reset,
@@ -194,7 +195,9 @@ async fn delete(Input { client, call, .. }: Input<'_>) -> Result<Response, Probl
     match client.topics().delete(&call.log).await {
         Ok(()) => Ok(answers::no_content()),
         // Programs repeat a 503 automatically, which could delete a later topic of this name.
-        Err(error) if error.is_outage() => Err(interrupted(error).with_status(StatusCode::CONFLICT)),
+        Err(error) if error.is_outage() => {
+            Err(interrupted(error).with_status(StatusCode::CONFLICT))
+        }
         Err(error) => Err(problem(error)),
     }
 }

@@ -1,0 +1,61 @@
+//! The commands about topics.
+
+use std::time::Duration;
+
+use quorate_client::{
+    Client, Consumer, Record, Result,
+    topic::{Settings, Topic},
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+
+/// The worker that stays open from `join` to `leave`.
+static MEMBER: Mutex<Option<Consumer>> = Mutex::const_new(None);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case", tag = "call")]
+pub enum Command {
+    Create { log: String, partitions: u32 },
+    Send { log: String, records: Vec<String> },
+    Join { log: String, cursor: String, lease_ms: u64, partitions: usize },
+    Leave {},
+}
+
+pub async fn run(client: &Client, command: Command) -> Result<Value> {
+    let mut member = MEMBER.lock().await;
+    match command {
+        Command::Create { log, partitions } => {
+            client.topics().create(&Topic::new(&log, partitions, Settings::default())).await?;
+        }
+        Command::Send { log, records } => return send(client, &log, records).await,
+        Command::Join { log, cursor, lease_ms, partitions } => {
+            if member.is_none() {
+                let lease = Duration::from_millis(lease_ms);
+                *member = Some(client.consume_topic(&log, &cursor).lease(lease).open().await?);
+            }
+            while member.as_ref().is_some_and(|worker| worker.partitions().len() != partitions) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        Command::Leave {} => member.take().expect("the scenario has joined").close().await?,
+    }
+    Ok(json!({}))
+}
+
+/// Sends each record with the text before its colon as the key, without waiting for each answer.
+async fn send(client: &Client, topic: &str, records: Vec<String>) -> Result<Value> {
+    let producer = client.topic_producer(topic).await?;
+    let mut all = Vec::new();
+    for value in records {
+        let key = value.split(':').next().unwrap_or_default().to_owned();
+        all.push(producer.send(Record::new(value).with_key(key)).await?);
+    }
+    let partitions: Vec<u32> = all.iter().map(|sent| sent.partition).collect();
+    let mut results = Vec::new();
+    for sent in all {
+        results.push(super::result(sent.ticket.await));
+    }
+    producer.close().await?;
+    Ok(json!({"partitions": partitions, "results": results}))
+}
