@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_client::{
     Client, Consumer, Record, Result,
-    topic::{Settings, Topic},
+    topic::{Settings, Topic, TopicError},
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -26,7 +26,11 @@ pub async fn run(client: &Client, command: Command) -> Result<Value> {
     let mut member = MEMBER.lock().await;
     match command {
         Command::Create { log, partitions } => {
-            client.topics().create(&Topic::new(&log, partitions, Settings::default())).await?;
+            client
+                .topics()
+                .create(&Topic::new(&log, partitions, Settings::default()))
+                .await
+                .map_err(TopicError::into_error)?;
         }
         Command::Send { log, records } => return send(client, &log, records).await,
         Command::Join { log, cursor, lease_ms, partitions } => {

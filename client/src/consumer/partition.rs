@@ -105,7 +105,7 @@ impl Partition {
             Ok(_) => {}
             // The other partitions continue until an operator has restored this one.
             Err(error @ (TopicError::Lost { .. } | TopicError::Blocked(_))) => {
-                return Err(Error::from(error).into_retryable());
+                return Err(error.into_error().into_retryable());
             }
             Err(error) => return Err(error.into()),
         }

@@ -116,11 +116,16 @@ impl Partitions {
         }
         settings.client = settings.client.detached();
         let Consume { client, cursor, .. } = &settings;
-        let topic = client.topics().find_available(&settings.log).await?;
+        let topic =
+            client.topics().find_available(&settings.log).await.map_err(TopicError::into_error)?;
         if let Some((_, target)) = &settings.dead_letter {
             client.check_dead_letter_log_in_any_group(topic.name(), target).await?;
         }
-        client.topics().start_cursor(&topic, cursor, settings.start).await?;
+        client
+            .topics()
+            .start_cursor(&topic, cursor, settings.start)
+            .await
+            .map_err(TopicError::into_error)?;
         let shared = Arc::new(Shared {
             max_records: AtomicU32::new(settings.max_records.map_or(0, |most| most.max(1))),
             settings,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use sha2::{Digest as _, Sha256};
 
-use super::{Pending, Topic, Topics, split_by_key};
+use super::{Pending, Topic, TopicError, Topics, split_by_key};
 use crate::{AppendOptions, Appended, Batch, Effect, ProducerId, Result};
 
 impl Topics {
@@ -60,7 +60,7 @@ impl Topics {
         part: Batch,
         producer: Option<ProducerId>,
     ) -> Result<Appended> {
-        let log = self.partition(topic, index).await?;
+        let log = self.partition(topic, index).await.map_err(TopicError::into_error)?;
         let Some(id) = producer else { return self.client.append(&log.name, part).await };
         let options = AppendOptions { producer: Some((id, 0)), ..AppendOptions::default() };
         self.client.append_with(&log.name, part, &options).await

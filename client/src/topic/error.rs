@@ -2,7 +2,7 @@
 
 use crate::{Effect, Error, ErrorKind};
 
-/// Why a call about a topic failed. It converts to and from [`Error`].
+/// Why a call about a topic failed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TopicError {
@@ -64,11 +64,11 @@ impl TopicError {
     pub(super) fn is_not_allowed(&self) -> bool {
         matches!(self, Self::Cluster(error) if error.kind() == ErrorKind::NotAllowed)
     }
-}
 
-impl From<TopicError> for Error {
-    fn from(error: TopicError) -> Self {
-        let kind = match error {
+    /// The same failure as an [`Error`].
+    #[must_use]
+    pub fn into_error(self) -> Error {
+        let kind = match self {
             TopicError::Cluster(error) => return error,
             TopicError::Unknown(_) | TopicError::Lost { .. } => ErrorKind::LogNotFound,
             TopicError::NotReady(_) => ErrorKind::Unavailable,
@@ -79,7 +79,17 @@ impl From<TopicError> for Error {
             | TopicError::Blocked(_)
             | TopicError::Damaged(_) => ErrorKind::Invalid,
         };
-        Self::of(kind, error.to_string()).with_effect(Effect::None)
+        Error::of(kind, self.to_string()).with_effect(Effect::None)
+    }
+}
+
+#[allow(
+    clippy::from_over_into,
+    reason = "a `From` would break type inference in released programs"
+)]
+impl Into<Error> for TopicError {
+    fn into(self) -> Error {
+        self.into_error()
     }
 }
 

@@ -99,7 +99,7 @@ impl Search {
     /// [`LogNotFound`](ErrorKind::LogNotFound), which a caller could take for that proof.
     pub fn check_complete(&self) -> Result<(), Error> {
         let Some(Unanswered { index, error }) = self.unanswered.first() else { return Ok(()) };
-        let error = Error::from(error.clone());
+        let error = error.clone().into_error();
         let message =
             format!("a key may be in partition {index}, which can't be read: {}", error.message());
         Err(if logs::is_gone(&error) {

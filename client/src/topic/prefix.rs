@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Topic, Topics, log_name};
+use super::{Topic, TopicError, Topics, log_name};
 use crate::{
     Consistency, Effect, Error,
     table::{DeletedRows, Table},
@@ -36,11 +36,16 @@ impl Topics {
             return Ok(vec![log_name(name, index)]);
         }
         let any_log = consistency.clone().without_bookmark();
-        let topic = Topic::of(self.client.describe_log(name, &any_log).await?.0)?;
+        let topic = Topic::of(self.client.describe_log(name, &any_log).await?.0)
+            .map_err(TopicError::into_error)?;
         if topic.partitions == 1 {
             return Ok(vec![name.to_owned()]);
         }
-        self.partitions(&topic).await.into_iter().map(|partition| Ok(partition.log?.name)).collect()
+        self.partitions(&topic)
+            .await
+            .into_iter()
+            .map(|partition| Ok(partition.log.map_err(TopicError::into_error)?.name))
+            .collect()
     }
 
     /// [`Table::delete_prefix`] for one partition after the other. The position and the bookmark of

@@ -8,7 +8,7 @@ use std::{
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::OnceCell;
 
-use super::{REFRESH_INTERVAL, Topic, partition_for};
+use super::{REFRESH_INTERVAL, Topic, TopicError, partition_for};
 use crate::{
     AppendTicket, Batch, BatchBuilder, Client, Effect, Error, ErrorKind, IntoBatch, Producer,
     Record, Result, batch::Records, runtime,
@@ -87,7 +87,8 @@ impl Client {
     /// # Errors
     /// [`LogNotFound`](ErrorKind::LogNotFound) if there is no such topic.
     pub async fn topic_producer(&self, topic: &str) -> Result<TopicProducer> {
-        let topic = Arc::new(self.topics().find_available(topic).await?);
+        let topic =
+            Arc::new(self.topics().find_available(topic).await.map_err(TopicError::into_error)?);
         let turn = (runtime::random() * f64::from(topic.partitions)) as u32;
         let state = State { topic, producers: BTreeMap::new(), turn, closed: false };
         let state = Arc::new(Mutex::new(state));
@@ -167,7 +168,12 @@ impl TopicProducer {
         let cell = lock(&self.state).producers.entry(partition).or_default().clone();
         let open = || async {
             let topic = lock(&self.state).topic.clone();
-            let log = self.client.topics().partition(&topic, partition).await?;
+            let log = self
+                .client
+                .topics()
+                .partition(&topic, partition)
+                .await
+                .map_err(TopicError::into_error)?;
             let share = BYTES_IN_FLIGHT / topic.partitions as usize;
             let producer = self.client.producer(&log.name).incarnation(log.incarnation);
             let producer =

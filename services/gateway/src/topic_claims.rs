@@ -169,11 +169,11 @@ async fn claim(
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms);
     let cursor = &call.cursor;
     let topics = client.topics();
-    let topic = topics.find_available(&call.log).await.map_err(Error::from)?;
+    let topic = topics.find_available(&call.log).await.map_err(TopicError::into_error)?;
     if let Some(dead) = &request.dead_letter {
         dead.check(client, call).await?;
     }
-    topics.start_cursor(&topic, cursor, start).await.map_err(Error::from)?;
+    topics.start_cursor(&topic, cursor, start).await.map_err(TopicError::into_error)?;
     let worker = Worker { client, topic, cursor, options, leaves };
     loop {
         let share = &worker.share().await?;

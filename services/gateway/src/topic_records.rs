@@ -1,7 +1,7 @@
 //! `POST /v1/topics/NAME/records`: appends each record to its key's partition.
 
 use axum::response::Response;
-use quorate_client::{AckLevel, Error};
+use quorate_client::{AckLevel, topic::TopicError};
 use serde_json::{Value, json};
 
 use super::{
@@ -29,7 +29,7 @@ async fn produce(
         level => client.with_acknowledgement(level).topics(),
     };
     let batch = append::batch(content, upload).await?;
-    let topic = topics.find_available(&call.log).await.map_err(Error::from)?;
+    let topic = topics.find_available(&call.log).await.map_err(TopicError::into_error)?;
     let appended = topics.append(&topic, &batch, id).await;
     let appended = appended.map_err(|error| Problem::of_append(error.into(), id.is_some()))?;
     let partitions = appended.iter().map(|(partition, appended)| {

@@ -39,9 +39,9 @@ fn problem(error: TopicError) -> Problem {
         TopicError::Unknown(_) => "create the topic with PUT /v1/topics/NAME, or check its name",
         TopicError::Lost { .. } => OTHERS_WORK,
         TopicError::Exists(_) => "GET /v1/topics/NAME describes it, and PATCH adds partitions",
-        _ => return Error::from(error).into(),
+        _ => return error.into_error().into(),
     };
-    Problem::from(Error::from(error)).advise(advice)
+    Problem::from(error.into_error()).advise(advice)
 }
 
 /// For a change of several steps that has passed its checks. Earlier steps stay in effect.

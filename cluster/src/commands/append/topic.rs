@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_client::{
     Effect, Error,
-    topic::{Topic, Topics},
+    topic::{Topic, TopicError, Topics},
 };
 use quorate_kit::{
     exit::{Exit, Failure, interrupt},
@@ -52,7 +52,7 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
     let topics = client.topics();
     let mut signal = std::pin::pin!(interrupt());
     let mut topic = tokio::select! {
-        found = topics.find_available(&args.topic) => found.map_err(Error::from)?,
+        found = topics.find_available(&args.topic) => found.map_err(TopicError::into_error)?,
         interrupted = &mut signal => return Err(interrupted),
     };
     let progress = match source.typed {
@@ -112,14 +112,15 @@ impl Produced {
         output: Output,
     ) -> Result<(), Error> {
         // A pipe may stay open for months.
-        let current = topics.find_available(topic.name()).await?;
+        let current = topics.find_available(topic.name()).await.map_err(TopicError::into_error)?;
         if current.partitions > topic.partitions {
             output
                 .remark(&crate::commands::consume::growth_notice(topic.name(), current.partitions));
             *topic = current;
         }
         self.uncertain = batch.records;
-        let appended = topics.append(topic, &batch.batch, None).await.map_err(Error::from);
+        let appended =
+            topics.append(topic, &batch.batch, None).await.map_err(TopicError::into_error);
         if appended.as_ref().err().is_none_or(|error| error.effect() == Effect::None) {
             self.uncertain = 0;
         }

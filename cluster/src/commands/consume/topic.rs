@@ -1,6 +1,6 @@
 //! Opens the consumer of `quorate topic consume`, and reports what happens to its partitions.
 
-use quorate_client::{Client, Consumer, CursorPlace, Error, TopicEvent};
+use quorate_client::{Client, Consumer, CursorPlace, Error, TopicEvent, topic::TopicError};
 use quorate_kit::{exit::Failure, output::Output, sdk};
 
 use super::{describe_dead_letter, describe_missed, worker_name};
@@ -44,14 +44,14 @@ pub(super) async fn open(
 /// Creates a new cursor at the offset that the time has in each partition.
 async fn start_at_time(args: &ConsumeArgs, client: &Client, output: Output) -> Result<(), Error> {
     let topics = client.topics();
-    let topic = topics.find_available(&args.log).await?;
-    if topics.has_cursor(&topic, &args.cursor).await? {
+    let topic = topics.find_available(&args.log).await.map_err(TopicError::into_error)?;
+    if topics.has_cursor(&topic, &args.cursor).await.map_err(TopicError::into_error)? {
         output.note("the cursor exists, so --from has no effect");
         return Ok(());
     }
     place::explain("starting at", &args.start, output);
     for index in (0..topic.partitions).rev() {
-        let log = topics.partition(&topic, index).await?.name;
+        let log = topics.partition(&topic, index).await.map_err(TopicError::into_error)?.name;
         let offset = place::offset(client.read(&log), &args.start).await?;
         client.ensure_ordered_cursor(&log, &args.cursor, CursorPlace::Offset(offset)).await?;
     }

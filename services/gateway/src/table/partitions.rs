@@ -63,9 +63,10 @@ pub async fn rows(client: &Client, call: &Call, keys: &[Bytes]) -> Result<Rows, 
         let plain = Box::pin(table.get_many(keys.to_vec(), &consistency));
         match partition {
             Some(_) => plain.await.map(|found| Lookup::Plain(Box::new(found))),
-            None => {
-                topics.get_or_search(name, keys, &consistency, plain).await.map_err(Error::from)
-            }
+            None => topics
+                .get_or_search(name, keys, &consistency, plain)
+                .await
+                .map_err(TopicError::into_error),
         }
     };
     let consistency = call.consistency(Consistency::of_log())?;
@@ -91,7 +92,7 @@ pub async fn logs(
     }
     client.topics().logs_for(&call.log, change).await.map_err(|error| {
         let is_lost = matches!(error, TopicError::Lost { .. });
-        let problem = Problem::from(Error::from(error));
+        let problem = Problem::from(error.into_error());
         if is_lost { problem.advise("restore or recreate the partition") } else { problem }
     })
 }

@@ -40,7 +40,7 @@ impl From<TopicError> for Failure {
             TopicError::Unknown(_) => Some("quorate topic list shows the existing topics".into()),
             _ => None,
         };
-        Self { advice, ..Error::from(error).into() }
+        Self { advice, ..error.into_error().into() }
     }
 }
 
