@@ -33,7 +33,7 @@ const DELETE_CURSOR: u8 = 19;
 const CLAIM_LIMITED: u8 = 21;
 const RELEASE: u8 = 22;
 /// [`ACK`], followed by the dead-letter log to which the worker has appended the records.
-const ACK_DEAD_LETTERS: u8 = 52;
+const ACK_DEAD_LETTERS: u8 = 61;
 
 /// Identifies a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
