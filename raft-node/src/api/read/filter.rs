@@ -49,6 +49,7 @@ impl Filter {
                     timestamp: TimestampMs(stored.timestamp_ms),
                     key: stored.batch.slice_ref(key),
                     deleted: record.deleted,
+                    ttl_ms: record.ttl_ms,
                     record: stored.batch.slice_ref(record.bytes()),
                 })?);
             }
