@@ -54,7 +54,7 @@ pub enum BenchCommand {
     },
     /// For comparison: put keys into etcd
     #[command(after_help = "Example:\n  \
-        quorate bench etcd-put --endpoints 127.0.0.1:2379 --clients 64 --size 128\n\n\
+        quorate bench etcd-put --endpoints 127.0.0.1:2379 --clients 64 --size 128B\n\n\
         The clients are spread over the endpoints. Each put writes one key with a value of --size bytes.")]
     EtcdPut {
         #[command(flatten)]
@@ -118,7 +118,7 @@ pub enum BenchCommand {
     /// Start three nodes, and measure the processor time and the disk writes that an append costs
     #[command(after_help = "Examples:\n  \
         quorate bench cost\n  \
-        quorate bench cost --size 128 --batch 64 --in-flight 32 --output json\n\n\
+        quorate bench cost --size 128B --batch 64 --in-flight 32 --output json\n\n\
         The written bytes are listed by purpose: the Raft log, flushes and compactions. They are \
         what the kernel counted for each thread of a node.")]
     Cost(CostArgs),
@@ -219,7 +219,7 @@ pub enum BenchCommand {
     /// Start three nodes, and send them more appends than they can handle
     #[command(after_help = "Examples:\n  \
         quorate bench overload\n  \
-        quorate bench overload --batch 1 --size 128 --duration 30s\n  \
+        quorate bench overload --batch 1 --size 128B --duration 30s\n  \
         quorate bench overload --set limits.inflight_mb=16 --output json\n\n\
         Finds the peak rate and measures it for --duration, then sends a multiple of that rate \
         without retries, and measures the peak again.")]

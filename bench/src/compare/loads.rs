@@ -137,7 +137,7 @@ fn batches(size: u32) -> Row {
 
 /// Whether several groups on a node slow each other down: they share its log and its disk.
 fn groups() -> Row {
-    let args = "append --mode stream --clients 64 --in-flight 16 --logs 64 --size 1024";
+    let args = "append --mode stream --clients 64 --in-flight 16 --logs 64 --size 1024B";
     let of = |id, variant| bench(Target::System(id), variant, Ask::All, args);
     let benches = vec![of(Id::Quorate, "one group"), of(Id::QuorateGroups, "")];
     let title = "append to 64 logs, 1024 at a time, 1 KiB".into();
@@ -145,7 +145,7 @@ fn groups() -> Row {
 }
 
 fn linearizable() -> Row {
-    let load = format!("--clients {READERS} --size 128");
+    let load = format!("--clients {READERS} --size 128B");
     let quorate = |mode: &str| format!("read --mode {mode} {load} --records {STORED}");
     let etcd = format!("etcd-range {load} --keys {STORED}");
     let benches = vec![
@@ -158,7 +158,7 @@ fn linearizable() -> Row {
 }
 
 fn any_replica() -> Row {
-    let load = format!("--clients {READERS} --size 128");
+    let load = format!("--clients {READERS} --size 128B");
     let quorate = |variant, mode: &str, level: &str| {
         let args = format!("read --mode {mode} {load} --records {STORED} --consistency {level}");
         bench(Target::System(Id::Quorate), variant, Ask::All, &args)
@@ -182,7 +182,7 @@ fn any_replica() -> Row {
 /// On one machine, all replicas share the processors. This shows the overhead of using all of them, not
 /// what three machines would achieve.
 fn replicas() -> Row {
-    let load = format!("--clients {READERS} --size 128 --records {STORED}");
+    let load = format!("--clients {READERS} --size 128B --records {STORED}");
     let args = format!("read {load} --consistency bounded:1s");
     let of = |variant, ask| bench(Target::System(Id::Quorate), variant, ask, &args);
     let benches = vec![of("one replica", Ask::Last), of("three replicas", Ask::All)];

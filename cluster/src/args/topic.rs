@@ -119,7 +119,7 @@ pub enum TopicCommand {
         /// The topic's name
         name: String,
         /// Don't ask for confirmation; required in scripts
-        #[arg(long, short)]
+        #[arg(long)]
         yes: bool,
     },
     /// Replace lost partitions with empty ones

@@ -36,7 +36,7 @@ use quorate_kit::{
     target::{self, Target},
 };
 
-use crate::args::{Cli, Command, ConfigCommand};
+use crate::args::{Cli, Command, ConfigCommand, TopicArgs, TopicCommand};
 
 /// The subcommands that are printed without the options of a cluster.
 const WITHOUT_CLUSTER: [&str; 9] = [
@@ -84,7 +84,7 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
 /// Explains `--key`, which is easily taken for the key of a record, if it names no file.
 fn check_tls_key(cli: &Cli) -> Result<(), Failure> {
     let advice = match cli.command {
-        Command::Append(_) => {
+        Command::Append(_) | Command::Topic(TopicArgs { command: TopicCommand::Produce(_) }) => {
             "to give records a key, use --key-field NAME for JSON documents and CSV, \
              --key-separator = for lines such as key=value, or --format json for \
              {\"key\": ..., \"value\": ...}"

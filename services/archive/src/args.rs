@@ -11,8 +11,8 @@ use crate::store_args::{StoreArgs, failure};
 /// Back up logs to a folder or an S3 bucket.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    quorate archive run --to ./backup --once\n  \
-    quorate archive run --to s3://backups/prod --keep 30d\n  \
+    quorate archive run --archive ./backup --once\n  \
+    quorate archive run --archive s3://backups/prod --keep 30d\n  \
     quorate archive status s3://backups/prod\n\n\
     An archive is a continuous copy of logs, with their cursors. It consists of chains. A chain \
     begins with a full copy, and each round adds what has changed since the previous one.")]
@@ -59,9 +59,9 @@ pub(crate) enum ArchiveCommand {
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    quorate archive run --to ./backup --once\n  \
-    quorate archive run --to s3://backups/prod --keep 30d\n  \
-    quorate archive run --to s3://backups/orders --logs 'orders/*' --s3-credentials keys.ini\n\n\
+    quorate archive run --archive ./backup --once\n  \
+    quorate archive run --archive s3://backups/prod --keep 30d\n  \
+    quorate archive run --archive s3://backups/orders --logs 'orders/*' --s3-credentials keys.ini\n\n\
     The archive is created if the folder or prefix is empty. On each log with retention, a cursor \
     holds the records that are not archived yet. These holds stay when the command ends, until \
     quorate archive forget removes them.\n\n\

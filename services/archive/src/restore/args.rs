@@ -11,10 +11,10 @@ use crate::store_args::StoreArgs;
 /// Restore logs from an archive, or from the survivors of a lost cluster.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    quorate restore --from s3://backups/prod --dry-run\n  \
-    quorate restore --from ./backup --logs orders --at '1m ago'\n  \
-    quorate restore --from ./backup --logs 'orders/*' --prefix restored/ --yes\n  \
-    quorate restore --from s3://backups/prod --survivors salvage/client/profile.toml\n\n\
+    quorate restore --archive s3://backups/prod --dry-run\n  \
+    quorate restore --archive ./backup --logs orders --at '1m ago'\n  \
+    quorate restore --archive ./backup --logs 'orders/*' --prefix restored/ --yes\n  \
+    quorate restore --archive s3://backups/prod --survivors salvage/client/profile.toml\n\n\
     The global options name the cluster that is written to. The command prints its plan and asks \
     before it writes. The logs keep their offsets, timestamps, producers and cursors, and are \
     read-only until all of them are complete. If the restore is interrupted, run the same command \
