@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import subprocess
-
 import pytest
 
 import quorate
-from cluster import Cluster, program, until
+from cluster import until
 
 
 @pytest.fixture
-def topic(cluster: Cluster, log: str) -> str:
+def topic(client: quorate.sync.Client, log: str) -> str:
     """A new topic. The key "21" has the first of its two partitions, and "abc" the second."""
     name = f"{log}.topic"
-    create = ["topic", "create", name, "--partitions", "2", "--endpoints", ",".join(cluster.endpoints)]
-    subprocess.run([program("quorate"), *create], check=True, capture_output=True)
+    assert client.create_topic(name, partitions=2)
+    assert not client.create_topic(name, partitions=2, if_absent=True)
     return name
 
 

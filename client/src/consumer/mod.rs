@@ -23,7 +23,15 @@ mod size;
 mod turn;
 mod work;
 
-use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 
@@ -64,14 +72,21 @@ pub struct Delivery {
     ordered: bool,
     lost: Lost,
     origin: Arc<Origin>,
+    /// In a topic, the first record that was given back.
+    returned: Arc<AtomicU64>,
     state: Bytes,
 }
 
 impl Delivery {
     /// The records, one by one. They end early if the claim is lost, because another worker then has the rest.
+    /// In a topic, they also end when one is given back, so that no later record overtakes it.
     pub fn records(&self) -> impl Iterator<Item = Result<ReadRecord>> + Send + use<> {
         let lost = self.lost.clone();
-        self.batch.records().take_while(move |_| !lost.get())
+        let returned = self.returned.clone();
+        let comes_again = move |read: &ReadRecord| read.offset >= returned.load(Ordering::Relaxed);
+        self.batch
+            .records()
+            .take_while(move |read| !lost.get() && !read.as_ref().is_ok_and(&comes_again))
     }
 
     /// Whether the claim is known to be lost: another worker took over, or the cursor was moved or deleted. The worker
@@ -278,6 +293,9 @@ impl Consumer {
     pub fn give_back(&mut self, delivery: &Delivery, offsets: Range<u64>, delay: Duration) {
         if offsets.is_empty() {
             return;
+        }
+        if self.settings.is_topic {
+            delivery.returned.fetch_min(offsets.start, Ordering::Relaxed);
         }
         self.keeper(delivery).back(delivery.claim, offsets, delay);
         if delivery.ordered {

@@ -60,7 +60,11 @@ impl Partition {
     }
 
     async fn close(&mut self) -> Result<()> {
-        let released = self.claimant.release().await;
+        let had_unsent = self.claimant.keeper.has_unsent();
+        let mut released = self.claimant.release().await;
+        if had_unsent {
+            released = released.and(self.claimant.keeper.check());
+        }
         let client = self.shared.settings.client.with_timeout(PARTITION_TIMEOUT);
         if let Err(error) = client.leave_partition(&self.shared.candidate(self.index)).await {
             tracing::debug!(%error, "the worker counts until its registration expires");

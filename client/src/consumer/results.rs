@@ -139,6 +139,7 @@ impl Consumer {
             if let Some(moved) = self.unless_delayed(&mut moving).await {
                 return moved.map(Some);
             }
+            delivery.returned.fetch_min(offset, Ordering::Relaxed);
             keeper.withdraw_after(delivery.claim, offset, moving);
             return Ok(None);
         }

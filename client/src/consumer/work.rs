@@ -197,6 +197,7 @@ impl Claimant {
                     ordered: true,
                     lost,
                     origin: self.origin.clone(),
+                    returned: Arc::new(u64::MAX.into()),
                     state: self.state.clone(),
                 }));
             }
@@ -259,6 +260,7 @@ impl Claimant {
                             ordered: false,
                             lost,
                             origin: self.origin.clone(),
+                            returned: Arc::new(u64::MAX.into()),
                             state: self.state.clone(),
                         }));
                     }

@@ -95,3 +95,18 @@ fn a_lost_partition_stops_only_itself_and_a_deleted_topic_ends_the_worker() {
         assert_eq!(worker.next().await.unwrap_err().kind(), ErrorKind::LogNotFound);
     });
 }
+
+#[test]
+fn no_record_overtakes_one_that_has_failed() {
+    run(&with_orders(1), async |client| {
+        client.append("orders", ["a", "b"]).await.unwrap();
+        let mut worker = client.consume_topic("orders", "c").max_records(2).open().await.unwrap();
+        let delivery = worker.next().await.unwrap();
+        let mut records = delivery.records();
+        let first = records.next().unwrap().unwrap();
+        worker.fail(&delivery, first.offset, "no", Duration::ZERO).await.unwrap();
+        assert!(records.next().is_none());
+        worker.done(&delivery);
+        assert_eq!(shown(&worker.next().await.unwrap()), "0:a:2");
+    });
+}
