@@ -78,7 +78,7 @@ impl Client {
                     lease.release(&part.log);
                 }
             }
-            return Err(error);
+            return Err(of_older_node(error, &parts));
         }
     }
 
@@ -118,7 +118,10 @@ impl Client {
         self.check_support(&parts).await?;
         let logs: Vec<_> = parts.iter().map(|part| part.log.clone()).collect();
         let acks = acknowledgements.iter().map(Acknowledgement::to_wire).collect();
-        let (all, receipt) = self.append_parts(parts, acks, receipt, &AtomicU32::new(0)).await?;
+        let (all, receipt) = self
+            .append_parts(parts.clone(), acks, receipt, &AtomicU32::new(0))
+            .await
+            .map_err(|error| of_older_node(error, &parts))?;
         for ((session, log), appended) in sessions.iter().zip(&logs).zip(&all) {
             if let Some(session) = session {
                 session.observe(log, appended);
@@ -199,4 +202,32 @@ impl Client {
             Appended::from_wire(answer)
         })
     }
+}
+
+/// Nodes before 0.9.0 refuse what they don't know, but give another reason.
+fn of_older_node(error: Error, parts: &[wire::AppendPart]) -> Error {
+    let conditions = parts.iter().flat_map(|part| &part.conditions).flat_map(|all| &all.keys);
+    let mut on_key =
+        conditions.filter(|condition| error.key().is_some_and(|key| key[..] == condition.key[..]));
+    let has_records = parts.iter().any(|part| !part.batch.is_empty());
+    let what = match error.kind() {
+        ErrorKind::Invalid if error.message().contains("RecordBatch: an unknown field") => {
+            "a time to live"
+        }
+        ErrorKind::Invalid
+            if has_records && error.message().starts_with("the append has no record") =>
+        {
+            "a write with only conditions"
+        }
+        ErrorKind::KeyMismatch
+            if error.key().is_some()
+                && error.key_offset().is_some()
+                && on_key.all(|condition| condition.offset == Some(u64::MAX)) =>
+        {
+            "the condition that a key has a row"
+        }
+        _ => return error,
+    };
+    let message = format!("{what} needs version 0.9.0 on all nodes; upgrade them");
+    Error::of(ErrorKind::Unsupported, message).with_effect(error.effect())
 }

@@ -67,7 +67,10 @@ impl Expirer {
         }
         let view = self.group.view()?;
         let Some(now) = view.clock() else { return Ok(Vec::new()) };
-        let until = pace.until((self.group.term(), now), self.clock.boot(), self.clock.wall_ms());
+        let wall_ms = self.clock.wall_ms();
+        let paced = pace.until((self.group.term(), now), self.clock.boot(), wall_ms);
+        // The pace counts from this pass, but the clock may have moved just after the previous one.
+        let until = TimestampMs(paced.0.saturating_add(EVERY.as_millis() as u64).min(wall_ms));
         let due = runtime::blocking(move || view.tables_due(until.max(now), PASS)).await?;
         Ok(due.into_iter().map(|(_, name, _)| name).collect())
     }

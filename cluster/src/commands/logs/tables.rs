@@ -28,16 +28,22 @@ fn default_ttl(log: &LogInfo) -> Option<Duration> {
 
 /// What people may not expect of a table's retention, or of its absence.
 pub(super) fn note_retention(log: &LogInfo, output: Output) {
-    if log.table.is_none() {
+    // A topic's cleanup policy decides about its rows.
+    if log.table.and_then(|table| table.limits).is_none_or(|limits| limits.cleanup.is_some()) {
         return;
     }
     if log.retention.is_none() {
-        output.note("the table's log keeps every old value; quorate log retention limits that");
+        output.note(&format!(
+            "the table's log keeps every old value; to limit that, use --max-age with \
+             `quorate log retention {}`",
+            log.name
+        ));
     } else if default_ttl(log).is_none() {
-        output.note(
-            "retention trims old records, but rows stay; quorate log table-limits \
-             --default-ttl makes them expire",
-        );
+        output.note(&format!(
+            "retention trims old records, but rows stay; to let them expire, use --default-ttl \
+             with `quorate log table-limits {}`",
+            log.name
+        ));
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn note_trimmed_rows(client: &Client, name: &str, output: Outpu
     {
         output.note(&format!(
             "the records of table {name} before offset {} were trimmed, so this cursor does not get \
-             their rows; quorate scan --follow prints all rows, and then each change",
+             their rows; for all rows and then each change, use `quorate scan {name} --follow`",
             log.start_offset
         ));
     }

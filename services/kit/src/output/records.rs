@@ -73,11 +73,18 @@ impl RecordWriter<File> {
         Ok(())
     }
 
-    /// Writes a row, in the same form as its record.
+    /// Writes a row, in the same form as its record. The format `full` marks a deletion.
     ///
     /// # Errors
     /// Stdout can't be written to.
     pub fn row(&mut self, row: Row) -> Result<(), Failure> {
+        if row.deleted && matches!(self.show, Show::Full) {
+            let time = units::timestamp(row.timestamp_ms);
+            let key = key_column(Some(&row.key));
+            self.written += 1;
+            return writeln!(self.out, "{}\t{time}\t{key}\t\tdeleted", row.offset)
+                .map_err(|e| stdout_failed(&e));
+        }
         let details = row.details();
         let Row { key, value, headers, offset, timestamp_ms, .. } = row;
         let record = Record { key: Some(key), value, headers };
