@@ -23,7 +23,8 @@ impl Topics {
     ///
     /// # Errors
     /// - [`TopicError::Exists`], also if the call has finished an earlier creation
-    /// - [`TopicError::Blocked`] if another log has the name of a partition
+    /// - [`TopicError::Blocked`] if another log has the name of a partition, or if a topic of this
+    ///   name has lost its partition 0
     /// - The name, the number of partitions or the settings are invalid.
     pub fn create<'a>(&'a self, topic: &'a Topic) -> Pending<'a, ()> {
         Box::pin(async move {
@@ -36,6 +37,12 @@ impl Topics {
                 if let Some(log) = logs::peek(client, name).await? {
                     self.make_way(Topic::of(log)?).await?;
                 }
+                self.check_not_lost(name).await.map_err(|error| match error {
+                    TopicError::Lost { .. } => TopicError::Blocked(format!(
+                        "{error}. To start anew, delete the topic with its remaining partitions"
+                    )),
+                    error => error,
+                })?;
                 match logs::check_free(client, name, 1..topic.partitions).await {
                     // The log may be a partition that a concurrent call has created.
                     Err(_) if logs::peek(client, name).await?.is_some() => {}

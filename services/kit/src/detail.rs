@@ -87,6 +87,12 @@ struct Decided {
 }
 
 impl Detail {
+    /// The kind's name, such as `LOG_NOT_FOUND`.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        self.kind
+    }
+
     /// Whether the request itself is wrong, so that repeating it can't help.
     #[must_use]
     pub fn is_invalid(&self) -> bool {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_client::{
     Client,
     topic::{
-        Change, Edit, Operation, Settings, Topic, TopicError, check_name,
+        Change, Edit, Operation, Settings, Topic, TopicError,
         settings::{RETENTION_BYTES, RETENTION_MS},
     },
 };
@@ -30,7 +30,6 @@ pub(super) async fn create(
     if_absent: bool,
     output: Output,
 ) -> Result<(), Failure> {
-    check_name(name)?;
     check_distinct(edits)?;
     let mut settings = Settings::default();
     for Edit { name, operation } in edits {
@@ -38,7 +37,6 @@ pub(super) async fn create(
         settings.set(name, value)?;
     }
     let topics = client.topics();
-    topics.check_not_lost(name).await?;
     let asked = Topic::new(name, partitions, settings);
     let (created, outcome) = match topics.create(&asked).await {
         Ok(()) => {

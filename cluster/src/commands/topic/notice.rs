@@ -14,7 +14,7 @@ use quorate_kit::{
     sdk, shell,
 };
 use quorate_proto::topics::{
-    ID, Mark, attribute, is_topic_name, log_name, partition_count, split_name,
+    CREATING, DELETING, ID, Mark, attribute, is_topic_name, log_name, partition_count, split_name,
 };
 
 use crate::args::{Command, CursorCommand, LogCommand};
@@ -44,6 +44,11 @@ impl Subject {
             creates: false,
             deletes: false,
         };
+        // A keyed command searches the whole topic, unless it names a partition.
+        let keyed = |log: &str, partition: Option<u32>| {
+            let log = log_name(log, partition.unwrap_or(0));
+            split_name(&log).map(|_| on(&log, "describe"))
+        };
         Some(match command {
             Command::Append(args) => Self { creates: args.create, ..on(&args.log, "produce") },
             Command::Consume(args) => on(&args.log, "consume"),
@@ -52,7 +57,9 @@ impl Subject {
             Command::Scan(args) => on(&args.log, "describe"),
             Command::Fence(args) => on(&args.log, "describe"),
             Command::Redrive(args) => on(&args.log, "describe"),
-            Command::Get(args) if split_name(&args.log).is_some() => on(&args.log, "describe"),
+            Command::Get(args) => keyed(&args.log, args.partition)?,
+            Command::Put(args) => keyed(&args.change.log, args.change.partition)?,
+            Command::DeleteKey(args) => keyed(&args.change.log, args.change.partition)?,
             Command::Cursor(args) => match &args.command {
                 CursorCommand::List { log, .. }
                 | CursorCommand::Show { log, .. }
@@ -88,7 +95,24 @@ impl Subject {
             return Ok(None);
         }
         let (topic, partition) = split_name(name).unwrap_or((name, 0));
-        if !is_topic_name(topic) || !is_lost(client, topic, partition).await? {
+        if !is_topic_name(topic) {
+            return Ok(None);
+        }
+        // Another of the topic's logs shows whether it should have this one.
+        let other = log_name(topic, u32::from(partition == 0));
+        let (other, _) = client.describe_log(&other, &Consistency::eventual()).await?;
+        let count = partition_count(&other).unwrap_or(1);
+        if count > 1 && partition >= count {
+            return Ok(Some(format!(
+                "the topic {topic} has only the partitions 0 to {}",
+                count - 1
+            )));
+        }
+        let is_expected = if partition == 0 { Mark::of(&other).is_some() } else { count > 1 };
+        let is_changing = !other.mirror.is_empty()
+            || !other.copying.is_empty()
+            || [CREATING, DELETING].iter().any(|name| attribute(&other, name).is_some());
+        if !is_expected || is_changing {
             return Ok(None);
         }
         let lost = TopicError::Lost { topic: topic.to_owned(), partition };
@@ -107,18 +131,6 @@ impl Subject {
             shell::operand(topic)
         )
     }
-}
-
-/// Whether the rest of a topic shows that it has this partition, whose log is missing.
-async fn is_lost(client: &Client, topic: &str, index: u32) -> Result<bool, Error> {
-    let other = log_name(topic, u32::from(index == 0));
-    let (other, _) = client.describe_log(&other, &Consistency::eventual()).await?;
-    let is_copy = !other.mirror.is_empty() || !other.copying.is_empty();
-    Ok(!is_copy
-        && match index {
-            0 => Mark::of(&other).is_some(),
-            _ => partition_count(&other).is_some_and(|count| index < count),
-        })
 }
 
 /// Any replica may describe the log, but only a current one may report it as missing.
@@ -161,9 +173,21 @@ pub async fn around(
             }
         }
     };
-    // With JSON, the error of a failed command is its only line on stderr.
-    if let Some(notice) = notice.filter(|_| output.is_json() && ended.is_ok()) {
-        output.remark(&serde_json::json!({ "notice": notice }).to_string());
+    let Some(notice) = notice else { return ended };
+    match ended {
+        // The usual advice is to create the log, which would be in the way of the partition.
+        Err(failure)
+            if failure.detail.kind() == ErrorKind::LogNotFound.name()
+                && failure.what.contains(&format!("{:?}", subject.log)) =>
+        {
+            let what = format!("no log is named {:?}", subject.log);
+            Err(Failure { what, advice: output.is_json().then_some(notice), ..failure })
+        }
+        // With JSON, the error of a failed command is its only line on stderr.
+        Ok(exit) if output.is_json() => {
+            output.remark(&serde_json::json!({ "notice": notice }).to_string());
+            Ok(exit)
+        }
+        ended => ended,
     }
-    ended
 }

@@ -164,7 +164,10 @@ fn records_of_an_earlier_topic_are_neither_adopted_nor_lost(Site { a, logs, .. }
     assert_eq!((a.create("old", 3, &[]), a.produce("old", 2)), (Ok(()), Ok(0)));
     logs.delete("old");
     assert_eq!(a.create("old", 3, &[]), Err(PolicyViolation));
-    assert_eq!((a.create("old", 2, &[]), a.produce("old", 1)), (Ok(()), Ok(0)));
+    assert_eq!(a.create("old", 2, &[]), Err(PolicyViolation));
+    logs.create("old", &Default::default());
+    assert_eq!(a.grow("old", 3), Err(PolicyViolation));
+    assert_eq!((a.grow("old", 2), a.produce("old", 1)), (Ok(()), Ok(0)));
     assert_eq!(logs.all("old")["old/2"].next_offset, 1);
     logs.delete("old");
     assert_eq!((a.delete("old"), logs.names("old")), (Ok(()), Vec::new()));

@@ -48,11 +48,12 @@ fn no_request_recreates_a_lost_partition() {
 }
 
 #[test]
-fn automatic_creation_does_not_replace_a_lost_first_partition() {
+fn no_creation_replaces_a_lost_first_partition() {
     let Site { a, logs, .. } = &mut Site::start();
     assert_eq!(a.create("t", 3, &[]), Ok(()));
     logs.delete("t");
     assert_eq!(a.count("t", true), Err(UnknownTopicOrPartition));
+    assert_eq!(a.create("t", 3, &[]), Err(PolicyViolation));
     assert_eq!(logs.names("t"), ["t/1", "t/2"]);
 }
 
