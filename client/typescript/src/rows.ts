@@ -1,5 +1,5 @@
 import { type AppendOptions, conditionHeaders } from "./append.js";
-import { invalid } from "./errors.js";
+import { invalid, isKind } from "./errors.js";
 import { call, defined, logPath, query, type Request, type Transport, withJson } from "./http.js";
 import { type LogState, logState, readParameters, type ReadOptions } from "./read.js";
 import { type Content, decode, field, type LogRecord, type Ttl, type WireRecord } from "./records.js";
@@ -84,18 +84,34 @@ export function readRequest(method: "GET" | "POST", path: string, options: GetOp
   return { method, path, headers: readHeaders(options), repeatable: true, readOnly: true, signal: options.signal };
 }
 
+/**
+ * A `Table` is one log, as in the other SDKs. Without `partition`, the gateway would search a whole topic of this name,
+ * and return offsets and ages that don't apply to the log that writes and caches use.
+ */
+const ONE_LOG = { partition: 0 };
+
 export function lookUp(transport: Transport, table: string, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
-  const request = readRequest("POST", `${logPath(table)}/lookups${query(readParameters(options))}`, options);
   checkKeys(keys);
-  return call(transport, withJson(request, { keys: keys.map((key) => field("key", key)) }), async (response) => {
-    const { rows } = (await response.json()) as { rows: WireRecord[] };
-    return { rows: rows.map(decodeRow), ...logState(response.headers) };
+  const body = { keys: keys.map((key) => field("key", key)) };
+  const ask = (scope: Partial<typeof ONE_LOG>): Promise<FoundMany> => {
+    const request = readRequest("POST", `${logPath(table)}/lookups${query({ ...readParameters(options), ...scope })}`, options);
+    return call(transport, withJson(request, body), async (response) => {
+      const { rows } = (await response.json()) as { rows: WireRecord[] };
+      return { rows: rows.map(decodeRow), ...logState(response.headers) };
+    });
+  };
+  return ask(ONE_LOG).catch((error: unknown) => {
+    // A gateway before 0.9.0 always uses one log.
+    if (isKind(error, "INVALID") && error.message.includes('unknown parameter "partition"')) {
+      return ask({});
+    }
+    throw error;
   });
 }
 
 export function deletePrefix(transport: Transport, table: string, prefix: Content, options: DeletePrefixOptions): Promise<DeletedRows> {
   const { ack, signal } = options;
-  const parameters = prefix.length === 0 ? query({ ack, all: "true" }) : keyQuery({ prefix }, { ack });
+  const parameters = prefix.length === 0 ? query({ ...ONE_LOG, ack, all: "true" }) : keyQuery({ prefix }, { ...ONE_LOG, ack });
   const path = `${logPath(table)}/rows${parameters}`;
   const request: Request = { method: "DELETE", path, headers: conditionHeaders(options), repeatable: true, signal };
   return call(transport, request, async (response) => {

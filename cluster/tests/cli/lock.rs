@@ -148,10 +148,13 @@ fn the_command_reads_the_terminal_and_gets_ctrl_c_once() {
 }
 
 #[test]
-fn a_holder_keeps_its_lock_for_longer_than_the_lease() {
-    let cluster = Cluster::of(1);
-    let mut holder = holder(&cluster, "8s", STUBBORN);
-    cluster.fails(&["lock", "job", "--wait", "9s", "--", "true"], 75);
+fn a_holder_keeps_its_lock_past_its_lease_while_the_old_leader_is_silent() {
+    let mut cluster = Cluster::start();
+    let mut holder = holder(&cluster, "15s", STUBBORN);
+    let leader = cluster.leader();
+    cluster.pause_node(leader);
+    cluster.fails(&["lock", "job", "--wait", "16s", "--timeout", "60s", "--", "true"], 75);
+    cluster.kill_node(leader);
     fs::remove_file(cluster.path("began")).unwrap();
     take_over(&cluster);
     assert_eq!(exit_code(&cluster, &mut holder), Some(0));

@@ -4,6 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_client::{
     Acknowledgement, ClaimOptions, Client, CursorMode, CursorPlace, Error, ErrorKind,
 };
@@ -140,8 +141,7 @@ impl<'a> Lock<'a> {
         let lease = Lease::requested_now(self.args.lease);
         match self.client.acknowledge(&renewal).await {
             Ok(_) => {
-                // A node that has stopped answering must not use up the whole lease.
-                let client = self.client.with_timeout(self.client.timeout().min(lease.length / 4));
+                let client = self.client.clone();
                 Ok(Attempt::Held(Box::new(Held { token, lease, client, renewal })))
             }
             Err(error) if error.kind() == ErrorKind::ClaimLost => {
@@ -194,12 +194,31 @@ impl Held {
             let due = renewed.borrow().renew_at();
             sleep(due.saturating_sub(lease::now()).max(RENEWAL_PAUSE)).await;
             let lease = Lease::requested_now(self.lease.length);
-            match self.client.acknowledge(&self.renewal).await {
-                Ok(_) => {
+            let nodes = self.client.endpoints().into_iter();
+            let mut through_any: FuturesUnordered<_> =
+                nodes.map(|node| self.renew_through(self.client.pinned_to(&node))).collect();
+            let answer = tokio::select! {
+                answer = self.client.acknowledge(&self.renewal) => answer.map(|_| lease),
+                Some(lease) = through_any.next() => Ok(lease),
+            };
+            match answer {
+                Ok(lease) => {
                     renewed.send_replace(lease);
                 }
                 Err(error) if is_transient(&error) => {}
                 Err(error) => return error,
+            }
+        }
+    }
+
+    /// The SDK waits seconds for a leader that has gone silent, which a short lease can't afford.
+    /// So while a renewal is late, every node is asked, until one of them leads.
+    async fn renew_through(&self, node: Client) -> Lease {
+        loop {
+            sleep(self.lease.length / 20).await;
+            let lease = Lease::requested_now(self.lease.length);
+            if node.acknowledge(&self.renewal).await.is_ok() {
+                return lease;
             }
         }
     }
