@@ -46,13 +46,13 @@ struct Produced {
 pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let framing = options::framing(&args.input)?;
     let source = source::open(&args.file)?;
-    let client = sdk::client(global)?
-        .with_timeout(global.append_timeout())
-        .with_acknowledgement(args.ack.into());
+    let client = sdk::client(global)?;
+    let lookup = client.topics();
+    let client = client.with_timeout(global.append_timeout()).with_acknowledgement(args.ack.into());
     let topics = client.topics();
     let mut signal = std::pin::pin!(interrupt());
     let mut topic = tokio::select! {
-        found = topics.find_available(&args.topic) => found.map_err(TopicError::into_error)?,
+        found = lookup.find_available(&args.topic) => found?,
         interrupted = &mut signal => return Err(interrupted),
     };
     let progress = match source.typed {
@@ -145,7 +145,12 @@ impl Produced {
                 "{why}; the topic has the input up to record {complete}, and may have some of the next {uncertain}"
             ),
         };
-        Failure { what, ..failure }
+        let failure = Failure { what, ..failure };
+        match self.uncertain {
+            0 => failure,
+            _ => failure
+                .advise("send the uncertain records again only if workers tolerate duplicates"),
+        }
     }
 
     fn report(&self, topic: &Topic, output: Output) -> Result<(), Failure> {

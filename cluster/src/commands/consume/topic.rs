@@ -14,6 +14,8 @@ pub(super) async fn open(
     client: &Client,
     output: Output,
 ) -> Result<Consumer, Failure> {
+    // The consumer's own error would come with the advice for a missing log.
+    client.topics().find_available(&args.log).await?;
     let start = match &args.start {
         Place::Time(_) => {
             start_at_time(args, client, output).await.map(|()| CursorPlace::Oldest)?

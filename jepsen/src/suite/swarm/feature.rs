@@ -12,8 +12,8 @@ use crate::{
 };
 
 /// The workloads that swarms draw. `mixed` has a little of most others.
-pub(super) const WORKLOADS: [Workload; 4] =
-    [Workload::Mixed, Workload::Table, Workload::Queue, Workload::Application];
+pub(super) const WORKLOADS: [Workload; 5] =
+    [Workload::Mixed, Workload::Table, Workload::Queue, Workload::Application, Workload::Keys];
 
 pub(super) const SERVICES: [Service; 3] = [Service::Archiver, Service::Mirror, Service::Kafka];
 
