@@ -19,7 +19,7 @@ pub(super) enum Action {
 }
 
 impl Topics {
-    /// Checks `action` on one partition's log. Rules for `T/*` cover all but the first alike.
+    /// Checks `action` on one partition's log. Rules for `T/#` and `T/*` cover the later ones alike.
     pub(super) fn check<'a>(
         &'a self,
         action: Action,

@@ -90,7 +90,10 @@ pub(super) fn find(view: &ReadView, key: &LinkKey) -> Result<Link, ApiError> {
     view.links()?.into_iter().find(|link| link.key == *key).ok_or_else(|| {
         ApiError::of(
             ErrorKind::Conflict,
-            format!("link {:?}: there is no such link here", key.name.as_str()),
+            format!(
+                "link {:?}: there is no such link here, or it has just been extended",
+                key.name.as_str()
+            ),
         )
     })
 }

@@ -100,7 +100,7 @@ impl StoreArgs {
         let what = printable(&format!("the archive covers only some partitions of {names}"));
         let run = self.run_with(archive, &patterns::extended(&archive.manifest().patterns, topics));
         Some(Failure::refused(what).advise(format!(
-            "to extend it permanently, run the archiver once with these patterns: {run}"
+            "to extend it permanently, start the archiver with these patterns: {run}"
         )))
     }
 

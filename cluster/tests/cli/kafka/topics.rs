@@ -360,3 +360,16 @@ fn each_request_needs_only_the_permissions_in_the_manual() {
         [Ok(()); 3]
     );
 }
+
+#[test]
+fn one_rule_suffices_for_all_partitions_of_a_topic() {
+    let cluster = Cluster::secured_as("4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a11", 1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["access", "add", "owner", "--allow", "append,create,configure,delete:t/#"]);
+    let token = cluster.ok(&["access", "token", "owner"]);
+    let mut owner = Admin(log_in(&gateway, "owner", token.trim()).unwrap());
+    assert_eq!(owner.create("u", 2, &[]), Err(TopicAuthorizationFailed));
+    assert_eq!([owner.create("t", 2, &[]), owner.grow("t", 4)], [Ok(()); 2]);
+    assert_eq!(owner.produce("t", 3), Ok(0));
+    assert_eq!(owner.delete("t"), Ok(()));
+}

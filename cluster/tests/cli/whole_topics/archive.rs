@@ -98,6 +98,11 @@ fn a_topic_that_was_deleted_over_several_rounds_is_found_whole() {
     let plan = site.json(&words(&restore(&site, "--logs t --prefix r. --dry-run")));
     let expected = json!([{ "topic": "r.t", "missing_partitions": [1, 2] }]);
     assert_eq!(plan["plan"]["incomplete_topics"], expected);
+    let refusal = site.fails(&words(&restore(&site, "--logs t")), 1);
+    has(
+        &refusal,
+        "hint: topic t lacks partitions 1, 2: to restore what it lacks, use --logs t --at",
+    );
     delete(&site, "t");
     archive(&site, "*");
     let refusal = site.fails(&words(&restore(&site, "--logs t")), 1);

@@ -167,9 +167,9 @@ impl Plan {
         let gaps = explain(&all, args, archived.as_ref()).await;
         topics::skip_surviving(&mut logs, &target.logs, &label, &mut notes)?;
         // The target may have everything but a partition that this round lacks too.
-        names::compare(&mut logs, &target.logs, &label, &mut notes).map_err(|mut failure| {
-            gaps.iter().for_each(|gap| failure.what += &format!("; {gap}"));
-            failure
+        names::compare(&mut logs, &target.logs, &label, &mut notes).map_err(|failure| {
+            let advice = gaps.iter().chain(&failure.advice).cloned().collect::<Vec<_>>();
+            failure.advise(advice.join("; "))
         })?;
         let incomplete = topics::incomplete(&logs, &target.logs, &mut notes);
         notes.extend(if incomplete == all {

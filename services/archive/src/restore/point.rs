@@ -210,7 +210,7 @@ pub(super) async fn whereabouts(
     }
     let logs = format!("--logs {}", shell::word(topic));
     match last_whole(archive, chains, point.clone(), topic).await {
-        Ok(Some(ms)) => format!("{logs} --at {} has all partitions of that time", timestamp(ms)),
+        Ok(Some(ms)) => format!("to restore what it lacks, use {logs} --at {}", timestamp(ms)),
         Ok(None) => "no round up to this one has all of them".to_owned(),
         Err(error) => format!("other rounds can't be searched: {}", failure(error)),
     }
