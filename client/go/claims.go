@@ -148,8 +148,8 @@ type Acknowledgement struct {
 	State []byte
 	// Incarnation must be the log's, else [ErrLogRecreated]. 0: any.
 	Incarnation uint64
-	// DeadLetterLog makes the cursor count the records in Done as dead letters that were moved to this log. Only for
-	// [Client.AppendAndAcknowledge], with a part for that log.
+	// DeadLetterLog makes the cursor count the records in Done as dead letters that were moved to this log. With
+	// [Client.AppendAndAcknowledge], there must be a part for that log.
 	DeadLetterLog string
 }
 
@@ -201,4 +201,16 @@ func (c *Client) acknowledge(ctx context.Context, acknowledgement *pb.Acknowledg
 	}
 	c.routing.confirm(acknowledgement.Log, at, answer.Stamp)
 	return answer.CursorOffset, nil
+}
+
+// Ends a claim, so that it doesn't count as a delivery. A claim that was lost has ended already.
+func (c *Client) releaseUntried(ctx context.Context, log, cursor string, claimed Claimed) *Error {
+	release := Acknowledgement{
+		Log: log, Cursor: cursor, Claim: claimed.Claim, Incarnation: claimed.Incarnation, Release: true,
+	}.toWire()
+	release.UntriedFrom = new(uint64(0))
+	if _, err := c.acknowledge(ctx, release); err != nil && err.Kind != ErrClaimLost {
+		return err
+	}
+	return nil
 }

@@ -123,7 +123,7 @@ type core struct {
 	// All producers that are open.
 	producers map[*Producer]struct{}
 	// All consumers that are open.
-	consumers map[*Consumer]struct{}
+	consumers map[closable]struct{}
 }
 
 // New creates a client. It connects to a node when the first call needs one.
@@ -164,7 +164,7 @@ func New(options Options) (*Client, error) {
 			stop:        stop,
 			ending:      map[chan struct{}]struct{}{},
 			producers:   map[*Producer]struct{}{},
-			consumers:   map[*Consumer]struct{}{},
+			consumers:   map[closable]struct{}{},
 		},
 		route: options.Route,
 	}

@@ -37,6 +37,16 @@ type ConsumeOptions struct {
 	OnMissed func(Missed)
 }
 
+func (o *ConsumeOptions) complete() *Error {
+	if o.DeadLetterLog == "" && o.MaxDeliveries != 0 {
+		return newError(ErrInvalid, "MaxDeliveries needs a DeadLetterLog")
+	}
+	if o.Lease <= 0 {
+		o.Lease = 30 * time.Second
+	}
+	return nil
+}
+
 // Consumer works on the records of a log and tracks the progress in a named cursor. It renews its lease and
 // acknowledges in the background.
 //
@@ -52,6 +62,9 @@ type Consumer struct {
 	options     ConsumeOptions
 	keeper      *keeper
 	deadLetters atomic.Uint64
+	// The number of the partition, if this consumer is part of a [TopicConsumer].
+	partition *int
+	turns     turns
 
 	// Ends when the consumer is closed.
 	root context.Context
@@ -107,19 +120,34 @@ type idleProducer struct {
 func (c *Client) Consume(ctx context.Context, log, cursor string, options ConsumeOptions) (*Consumer, error) {
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
+	if err := options.complete(); err != nil {
+		return nil, err
+	}
 	if options.DeadLetterLog != "" {
-		if err := c.checkDeadLetterLog(ctx, log, cursor, options); err != nil {
+		if err := c.checkDeadLetterLog(ctx, options, Acknowledgement{Log: log, Cursor: cursor}); err != nil {
 			return nil, unusableDeadLetterLog(options.DeadLetterLog, err)
 		}
-	} else if options.MaxDeliveries != 0 {
-		return nil, newError(ErrInvalid, "MaxDeliveries needs a DeadLetterLog")
 	}
-	if options.Lease <= 0 {
-		options.Lease = 30 * time.Second
+	consumer := c.newConsumer(log, cursor, options)
+	if _, err := consumer.claim(ctx, c); err != nil {
+		consumer.stop()
+		return nil, err
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing {
+		consumer.stop()
+		return nil, closedError()
+	}
+	c.consumers[consumer] = struct{}{}
+	c.tasks.Go(consumer.run)
+	return consumer, nil
+}
+
+func (c *Client) newConsumer(log, cursor string, options ConsumeOptions) *Consumer {
 	root, stop := context.WithCancel(c.root)
 	persistent := &Client{core: c.core, route: c.route, outage: &outage{report: options.OnOutage}}
-	consumer := &Consumer{
+	return &Consumer{
 		client:     c,
 		persistent: persistent,
 		log:        log,
@@ -135,19 +163,6 @@ func (c *Client) Consume(ctx context.Context, log, cursor string, options Consum
 		missed:     missedRecords{report: options.OnMissed},
 		idle:       map[string][]idleProducer{},
 	}
-	if _, err := consumer.claim(ctx, c); err != nil {
-		stop()
-		return nil, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closing {
-		stop()
-		return nil, closedError()
-	}
-	c.consumers[consumer] = struct{}{}
-	c.tasks.Go(consumer.run)
-	return consumer, nil
 }
 
 func (c *Consumer) run() {

@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"math"
 	"slices"
@@ -60,6 +61,10 @@ func (d *Delivery) Fail(ctx context.Context, offset uint64, cause error, delay t
 		}
 		var err *Error
 		if moved, err = one.move(ctx, one.Deliveries, message); err != nil {
+			if c.partition != nil {
+				// The partition would otherwise wait for this record. Its next claim tries to move it again.
+				one.GiveBack(delay)
+			}
 			return nil, err
 		}
 	} else {
@@ -78,6 +83,12 @@ func (c *Consumer) unlessExhausted(delivery *Delivery) *Delivery {
 		return nil
 	}
 	return delivery
+}
+
+func (c *Consumer) isStuck() bool {
+	c.turn <- struct{}{}
+	defer func() { <-c.turn }()
+	return c.stuck != nil
 }
 
 // Moves the first record of the stuck delivery. Returns the others, if the program should get them.
@@ -102,8 +113,14 @@ func (d *Delivery) move(ctx context.Context, attempts int, message string) (*Dea
 	message = strings.ToValidUTF8(message[:min(len(message), maxDeadLetterErrorBytes)], "")
 	letter := DeadLetter{Offset: record.Offset, Log: c.options.DeadLetterLog, Attempts: attempts, Error: message}
 	part := AppendPart{Log: letter.Log, Records: []Record{letter.label(record.Record, c.log, c.cursor)}}
+	var err *Error
+	if c.partition != nil {
+		err = d.moveInSteps(ctx, part)
+	} else {
+		_, err = d.append(ctx, []AppendPart{part}, letter.Log)
+	}
 	// ErrAlreadyAcknowledged means that an earlier call has moved it, and ended before the answer came.
-	if _, err := d.append(ctx, []AppendPart{part}, letter.Log); err != nil && err.Kind != ErrAlreadyAcknowledged {
+	if err != nil && err.Kind != ErrAlreadyAcknowledged {
 		named := *err
 		named.Message = fmt.Sprintf("offset %d can't be moved to the dead-letter log %q: %s",
 			letter.Offset, letter.Log, err.Message)
@@ -114,6 +131,48 @@ func (d *Delivery) move(ctx context.Context, attempts int, message string) (*Dea
 		report(letter)
 	}
 	return &letter, nil
+}
+
+// Appends a dead letter to a log in any group, and then acknowledges the record. A crash in between loses nothing.
+func (d *Delivery) moveInSteps(ctx context.Context, part AppendPart) *Error {
+	c := d.consumer
+	if err := c.keeper.flush(ctx); err != nil {
+		return err
+	}
+	step := Acknowledgement{
+		Log: c.log, Cursor: c.cursor, Claim: d.claim.number, Incarnation: d.claim.incarnation, Lease: c.options.Lease,
+	}
+	acknowledge := func() *Error {
+		_, err := c.persistent.acknowledge(ctx, step.toWire())
+		if err != nil && (err.Kind == ErrClaimLost || err.Kind == ErrCursorNotFound) {
+			c.keeper.lose(d.claim, err, true)
+		}
+		return err
+	}
+	// This renewal stops a worker whose claim was taken over.
+	if err := acknowledge(); err != nil {
+		return err
+	}
+	// A repetition under the same claim has the same producer, so it appends nothing.
+	hash := sha256.Sum256(fmt.Appendln(nil, c.log, d.claim.incarnation, c.cursor, d.claim.number, d.offsets().From))
+	part.Options.Producer = ProducerID(hash[:])
+	if _, err := c.persistent.appendStep(ctx, nil, []AppendPart{part}, nil); err != nil {
+		return err
+	}
+	step.Done = []Offsets{d.offsets()}
+	step.DeadLetterLog = part.Log
+	err := acknowledge()
+	if err != nil && err.Kind == ErrInvalid {
+		// Release 0.8.0 counts dead letters only together with their append.
+		step.DeadLetterLog = ""
+		err = acknowledge()
+	}
+	if err != nil {
+		// The letter is in its log, but the record may be delivered again.
+		return err.withEffect(EffectUnknown)
+	}
+	c.keeper.settled(d.claim, d.offsets())
+	return nil
 }
 
 // Adds headers with the record's origin, as far as they fit.
@@ -142,20 +201,38 @@ func (l DeadLetter) label(record Record, log, cursor string) Record {
 	return record
 }
 
-// Returns why records of this cursor could not be moved to the dead-letter log. Changes nothing.
-func (c *Client) checkDeadLetterLog(ctx context.Context, log, cursor string, options ConsumeOptions) *Error {
+// Returns why records of a topic could not be moved to the dead-letter log, if there is one.
+func (c *Client) checkTopicDeadLetterLog(ctx context.Context, found topic, options ConsumeOptions) *Error {
+	if options.DeadLetterLog == "" {
+		return nil
+	}
+	for index := range found.partitions {
+		if found.logName(index) == options.DeadLetterLog {
+			return newError(ErrInvalid, "it is a partition of the topic that the worker consumes")
+		}
+	}
+	// An outage of that log's group must not keep the worker from starting.
+	if err := c.checkDeadLetterLog(ctx, options); err != nil && !err.Retryable {
+		return err
+	}
+	return nil
+}
+
+// Returns why records could not be moved to the dead-letter log, in one step with these acknowledgements. Changes
+// nothing.
+func (c *Client) checkDeadLetterLog(ctx context.Context, options ConsumeOptions, with ...Acknowledgement) *Error {
 	target := options.DeadLetterLog
 	if options.MaxDeliveries < 1 {
 		return newError(ErrInvalid, "MaxDeliveries must be at least 1")
 	}
-	if target == log {
+	if len(with) > 0 && target == with[0].Log {
 		return newError(ErrInvalid, "it is the log that the worker consumes")
 	}
 	// A node checks this like a real move, up to the expected offset, which no log can reach.
 	probe := AppendPart{Log: target, Records: []Record{{}}, Options: AppendOptions{
 		ExpectedOffset: new(uint64(math.MaxUint64)), Producer: NewProducerID(),
 	}}
-	_, err := c.appendStep(ctx, []Acknowledgement{{Log: log, Cursor: cursor}}, []AppendPart{probe}, nil)
+	_, err := c.appendStep(ctx, with, []AppendPart{probe}, nil)
 	// Full disks say nothing about the log, and a worker may be what frees space.
 	if err != nil && err.Kind != ErrOffsetMismatch && err.Kind != ErrStorageFull {
 		return err

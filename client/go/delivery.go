@@ -38,6 +38,20 @@ func (d *Delivery) All() iter.Seq2[int, ReadRecord] {
 	}
 }
 
+// Log returns the name of the log that has the records.
+func (d *Delivery) Log() string { return d.consumer.log }
+
+// Partition returns the partition that has the records. It is 0 unless they come from [TopicConsumer.Next].
+func (d *Delivery) Partition() int {
+	if d.consumer.partition == nil {
+		return 0
+	}
+	return *d.consumer.partition
+}
+
+// State returns what was last stored with [Delivery.SetState]. Each partition of a topic has its own.
+func (d *Delivery) State() []byte { return d.consumer.State() }
+
 // Attempts returns how often the record at this offset was delivered, including this time, or 0 if it is not in the
 // delivery. An ordered cursor counts only for the first record of a delivery; the later ones have 1.
 func (d *Delivery) Attempts(offset uint64) int {

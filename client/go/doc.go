@@ -26,6 +26,11 @@
 // another one, continues from there. Workers can share the records, and [Delivery.Append] appends their results exactly
 // once.
 //
+// # Topics
+//
+// A topic spreads its records over several logs, its partitions. A [TopicProducer] chooses the partition by key, and the
+// workers of [Client.ConsumeTopic] share the partitions, so the records of each key are processed in order.
+//
 // # Administration
 //
 // Package quorate/quorateadminv1 has the stubs of the administration API, and [Client.Connection] a connection for them.
@@ -72,6 +77,10 @@
 //	claimsize, outage        how many records it claims; how it reports outages
 //	delivery, deadletter     acknowledging records; records that keep failing
 //	keeper, claim            acknowledges and renews leases in the background; what it knows about one claim
+//	topic, topiccreate       a topic's stored form, and finding its partitions; creating one
+//	topicproducer            appending by key; partitioner maps keys to partitions
+//	topicconsumer, partition a worker on a topic; how it takes, serves and hands over one partition
+//	turns                    keeps a crash from using up the attempts of other partitions
 //	admin                    connections for the stubs in quoratev1 and quorateadminv1
 //	session, frontier        positions that a user has seen; sessiontoken is their text form
 package quorate

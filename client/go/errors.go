@@ -126,6 +126,8 @@ type Error struct {
 	unreached bool
 	// The address leads to another cluster.
 	wrongCluster bool
+	// The topic exists, but the log of one of its partitions does not.
+	lostPartition bool
 	// The call failed only because another one did.
 	secondary bool
 }

@@ -20,6 +20,8 @@ type keeper struct {
 	sending chan struct{}
 	// Tells run that there is something to send.
 	wake chan struct{}
+	// Tells waitUntilSettled that a claim may hold fewer records.
+	settling chan struct{}
 
 	mu sync.Mutex
 	// Claims that still have something to send, oldest first.
@@ -35,7 +37,8 @@ type keeper struct {
 func newKeeper(client *Client, log, cursor string, lease time.Duration) *keeper {
 	return &keeper{
 		client: client, log: log, cursor: cursor, lease: lease,
-		sending: make(chan struct{}, 1), wake: make(chan struct{}, 1), interrupt: func() {},
+		sending: make(chan struct{}, 1), wake: make(chan struct{}, 1), settling: make(chan struct{}, 1),
+		interrupt: func() {},
 	}
 }
 
@@ -120,10 +123,26 @@ func (k *keeper) settled(claim *claim, span Offsets) {
 }
 
 func (k *keeper) wakeUp() {
+	notify(k.wake)
+	notify(k.settling)
+}
+
+func notify(waiter chan<- struct{}) {
 	select {
-	case k.wake <- struct{}{}:
+	case waiter <- struct{}{}:
 	default:
 		// It is awake already.
+	}
+}
+
+// Waits until a record is acknowledged, given back or lost, or the context ends. For one caller at a time.
+func (k *keeper) waitUntilSettled(ctx context.Context, claim *claim, offset uint64) {
+	for k.holds(claim, offset) {
+		select {
+		case <-k.settling:
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 
@@ -137,6 +156,7 @@ func (k *keeper) tidy() {
 	}
 	clear(k.claims[len(open):])
 	k.claims = open
+	notify(k.settling)
 }
 
 // Another worker has taken over, or the claim has ended in another way. known: the caller has got the error already.

@@ -162,18 +162,26 @@ func (c *Client) create(
 		Retention: options.Retention.toWire(),
 		Table:     table,
 	}
-	answer, at, err := perform(ctx, c, writeCall(name, options.IfAbsent), unary(c, true,
+	answer, err := c.sendCreate(ctx, request)
+	if err != nil {
+		return CreatedLog{}, err
+	}
+	return CreatedLog{logFromWire(answer.Log), answer.Created, positionFromWire(answer.Position)}, nil
+}
+
+func (c *Client) sendCreate(ctx context.Context, request *pb.CreateLogRequest) (*pb.CreateLogResponse, *Error) {
+	answer, at, err := perform(ctx, c, writeCall(request.Name, request.IfAbsent), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.CreateLogResponse, error) {
 			return stub.CreateLog(ctx, request)
 		}))
 	if err != nil {
-		return CreatedLog{}, err
+		return nil, err
 	}
 	if answer.Log == nil {
-		return CreatedLog{}, incomplete("log", at)
+		return nil, incomplete("log", at)
 	}
-	c.routing.confirm(name, at, answer.Stamp)
-	return CreatedLog{logFromWire(answer.Log), answer.Created, positionFromWire(answer.Position)}, nil
+	c.routing.confirm(request.Name, at, answer.Stamp)
+	return answer, nil
 }
 
 // DescribeLog returns a log's offsets, writer epoch, size and settings, and a header that shows how fresh they are.

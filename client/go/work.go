@@ -29,6 +29,8 @@ type work struct {
 	unread []ReadRecord
 	// Records below this offset are delivered one by one.
 	suspectsEnd uint64
+	// Kept while the first record has its last attempt.
+	turn turn
 	// For the size of the next claim: the number of records in this one, and when the program got the first of them.
 	records int
 	began   time.Time
@@ -41,8 +43,9 @@ type batches interface {
 }
 
 func (c *Consumer) leaveWork() {
-	if c.work != nil && c.work.source != nil {
-		c.work.source.Close()
+	if c.work != nil {
+		c.closeSource()
+		c.work.turn.endAfter(0)
 	}
 	c.work, c.stuck = nil, nil
 }
@@ -64,6 +67,9 @@ func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
 	if c.work.handed[0].From < c.work.suspectsEnd {
 		if flushed, err := c.flush(ctx); !flushed {
 			return nil, err
+		}
+		if !c.work.began.IsZero() {
+			c.work.turn.endAfter(0)
 		}
 	}
 	records, failure := c.read(ctx)
@@ -118,7 +124,14 @@ func (c *Consumer) claimOrWait(ctx context.Context) *Error {
 	if flushed, err := c.flush(ctx); !flushed {
 		return err
 	}
+	turn := c.turns.take(ctx)
 	claimed, err := c.claim(ctx, c.persistent)
+	if c.work != nil && c.work.suspectsEnd > 0 {
+		c.work.turn = turn
+		turn.endAfter(c.options.Lease)
+	} else {
+		turn.endAfter(0)
+	}
 	switch {
 	case err != nil && err.Kind == ErrCursorNotFound:
 		c.keeper.lose(&claim{}, err, true)
@@ -144,6 +157,11 @@ func (c *Consumer) claim(ctx context.Context, client *Client) (Claimed, *Error) 
 	if size <= 0 {
 		size = c.size.next
 	}
+	maxDeliveries := c.options.MaxDeliveries
+	if c.partition != nil {
+		// A limit tells the cluster that the dead-letter log must stay in this group, which would block splits.
+		maxDeliveries = 0
+	}
 	c.asked = true
 	claimed, err := client.claim(ctx, c.log, c.cursor, ClaimOptions{
 		Attempt:    c.attempt,
@@ -153,7 +171,7 @@ func (c *Consumer) claim(ctx context.Context, client *Client) (Claimed, *Error) 
 		Create:     !c.opened,
 		Shared:     c.options.Shared,
 		Start:      c.options.Start,
-	}, c.options.MaxDeliveries)
+	}, maxDeliveries)
 	c.asked = err != nil && err.Effect == EffectUnknown
 	if err != nil {
 		return claimed, err
@@ -184,11 +202,7 @@ func (c *Consumer) claim(ctx context.Context, client *Client) (Claimed, *Error) 
 
 // Returns a claim on a cursor that has replaced this worker's. Nodes compare modes only for claims that may create.
 func (c *Consumer) rejectOtherMode(ctx context.Context, client *Client, claimed Claimed) *Error {
-	release := Acknowledgement{
-		Log: c.log, Cursor: c.cursor, Claim: claimed.Claim, Incarnation: claimed.Incarnation, Release: true,
-	}.toWire()
-	release.UntriedFrom = new(uint64(0))
-	if _, err := client.acknowledge(ctx, release); err != nil && err.Kind != ErrClaimLost {
+	if err := client.releaseUntried(ctx, c.log, c.cursor, claimed); err != nil {
 		c.asked = true
 		return err
 	}

@@ -1,0 +1,235 @@
+package quorate
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"time"
+
+	pb "quorate/internal/quoratev1"
+)
+
+// MaxPartitions is the most partitions that a topic can have.
+const MaxPartitions = 10_000
+
+// The attributes in which a topic is stored. proto/src/topics.rs explains them.
+const (
+	attributeID          = "kafka.id"
+	attributePartitions  = "kafka.partitions"
+	attributeCreated     = "kafka.created"
+	attributeCreating    = "kafka.creating"
+	attributeDeleting    = "kafka.deleting"
+	attributePartitionOf = "kafka.partition_of"
+)
+
+const (
+	// How often producers and workers check whether their topic has grown.
+	topicRefresh = 5 * time.Second
+	// Calls in flight for one topic.
+	topicConcurrency = 32
+)
+
+// TopicInfo describes a topic. Any log is a topic of at least one partition.
+type TopicInfo struct {
+	Name string
+	// Partitions has each partition at its number.
+	Partitions []PartitionInfo
+}
+
+// PartitionInfo describes the log of a partition.
+type PartitionInfo struct {
+	LogInfo
+	// Err is set if the partition is lost, or its group is down. LogInfo has only the name then.
+	Err error
+}
+
+// DescribeTopic returns the partitions of a topic. It fails with [ErrLogNotFound] if there is no such topic.
+func (c *Client) DescribeTopic(ctx context.Context, name string) (TopicInfo, error) {
+	found, err := c.findTopicDespiteOutage(ctx, name)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	partitions := make([]PartitionInfo, found.partitions)
+	// The errors are part of the result.
+	_ = forPartitions(0, found.partitions, func(index int) *Error {
+		if log, err := c.findPartition(ctx, found, index); err != nil {
+			partitions[index] = PartitionInfo{LogInfo{Name: found.logName(index)}, err}
+		} else {
+			partitions[index].LogInfo = logFromWire(log)
+		}
+		return nil
+	})
+	return TopicInfo{name, partitions}, nil
+}
+
+// A topic, as its first log describes it.
+type topic struct {
+	first      *pb.LogInfo
+	partitions int
+}
+
+// Returns an empty string if the log lacks the attribute.
+func attribute(log *pb.LogInfo, name string) string {
+	for _, entry := range log.GetAttributes().GetEntries() {
+		if entry.Name == name {
+			return entry.Value
+		}
+	}
+	return ""
+}
+
+// A number of partitions in an attribute. It is 1 if the attribute is absent, and 0 if it is invalid.
+func countAttribute(log *pb.LogInfo, name string) int {
+	text := attribute(log, name)
+	if text == "" {
+		return 1
+	}
+	count, err := strconv.Atoi(text)
+	if err != nil || count < 1 || count > MaxPartitions {
+		return 0
+	}
+	return count
+}
+
+func topicOf(first *pb.LogInfo) (topic, *Error) {
+	found := topic{first, countAttribute(first, attributePartitions)}
+	switch {
+	case attribute(first, attributeDeleting) != "":
+		return topic{}, newError(ErrLogNotFound,
+			"the topic %q is being deleted; if that was interrupted, delete it again", first.Name)
+	case found.partitions == 0 || found.partitions > 1 && found.id() == "":
+		return topic{}, newError(ErrInvalid, "the attributes %s and %s of the log %q are invalid; correct them",
+			attributeID, attributePartitions, first.Name)
+	}
+	return found, nil
+}
+
+func (t topic) id() string { return attribute(t.first, attributeID) }
+
+func (t topic) logName(index int) string {
+	if index == 0 {
+		return t.first.Name
+	}
+	return t.first.Name + "/" + strconv.Itoa(index)
+}
+
+// Whether a log with the name of one of the partitions belongs to this topic, and not to another one of the same name.
+func (t topic) owns(log *pb.LogInfo) bool {
+	switch {
+	case log.Name != t.first.Name:
+		return attribute(log, attributePartitionOf) == t.id()
+	case t.id() == "":
+		return log.Incarnation == t.first.Incarnation
+	default:
+		return attribute(log, attributeID) == t.id()
+	}
+}
+
+func (t topic) needsKeys() bool {
+	table := t.first.Table
+	return table != nil && table.Limits.GetCleanup().GetPolicy() != pb.CleanupPolicy_CLEANUP_POLICY_DELETE
+}
+
+func (t topic) isCopy() bool { return t.first.Mirror != "" || t.first.Copying != "" }
+
+// The number of partitions that must exist.
+func (t topic) created() int {
+	if attribute(t.first, attributeCreating) == "" {
+		return t.partitions
+	}
+	return max(countAttribute(t.first, attributeCreated), 1)
+}
+
+func (c *Client) findTopic(ctx context.Context, name string, level Level) (topic, *Error) {
+	first, _, err := c.describe(ctx, name, Consistency{Level: level})
+	if err != nil {
+		return topic{}, err
+	}
+	return topicOf(first)
+}
+
+// Accepts an older description if the first partition's group has no leader, so that the other partitions stay usable.
+func (c *Client) findTopicDespiteOutage(ctx context.Context, name string) (topic, *Error) {
+	ctx, cancel := c.limited(ctx)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
+	firstHalf, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	defer cancel()
+	found, err := c.findTopic(firstHalf, name, Linearizable)
+	if err != nil && (err.Retryable || err.cause != nil) {
+		if older, failure := c.findTopic(ctx, name, Eventual); failure == nil {
+			return older, nil
+		}
+	}
+	return found, err
+}
+
+// Calls grown whenever the topic has more partitions, until the context ends.
+func (c *Client) watchTopic(ctx context.Context, known topic, grown func(topic)) {
+	for c.sleep(ctx, topicRefresh) {
+		// After an error the last description stays. The partitions report their own failures.
+		found, err := c.findTopic(ctx, known.first.Name, Linearizable)
+		if err == nil && known.owns(found.first) && found.partitions > known.partitions {
+			known = found
+			grown(found)
+		}
+	}
+}
+
+// Describes the log of a partition. The error is retryable if the log is still being created or copied.
+func (c *Client) findPartition(ctx context.Context, t topic, index int) (*pb.LogInfo, *Error) {
+	if log, err := c.ownLog(ctx, t, index); log != nil || err != nil {
+		return log, err
+	}
+	name := t.first.Name
+	current, err := c.findTopic(ctx, name, Linearizable)
+	switch {
+	case err != nil:
+		return nil, err
+	case !t.owns(current.first):
+		return nil, newError(ErrLogRecreated, "the topic %q was deleted and created again", name)
+	case current.isCopy():
+		return nil, broken(EffectNone, "partition %d of %q has not been copied to this cluster yet", index, name)
+	case index >= current.created():
+		return nil, broken(EffectNone, "partition %d of %q is being created; if that was interrupted, repeat it",
+			index, name)
+	}
+	// The creation may have finished between the two calls.
+	if log, err := c.ownLog(ctx, t, index); log != nil || err != nil {
+		return log, err
+	}
+	err = newError(ErrLogNotFound, "partition %[1]d of %[2]q is lost; restore it with `quorate restore --from "+
+		"ARCHIVE --logs %[2]s`, or recreate it empty with `quorate topic recreate %[2]s --partition %[1]d`", index, name)
+	err.lostPartition = true
+	return nil, err
+}
+
+// Returns nil if the partition's log is missing, or another log has its name.
+func (c *Client) ownLog(ctx context.Context, t topic, index int) (*pb.LogInfo, *Error) {
+	log, _, err := c.describe(ctx, t.logName(index), Consistency{Level: Linearizable})
+	if err == nil && !t.owns(log) || err != nil && err.Kind == ErrLogNotFound {
+		return nil, nil
+	}
+	return log, err
+}
+
+// Takes a step for each partition from first to before end, and returns the error of the lowest one that fails.
+func forPartitions(first, end int, step func(index int) *Error) *Error {
+	failures := make([]*Error, end)
+	slots := make(chan struct{}, topicConcurrency)
+	var steps sync.WaitGroup
+	for index := first; index < end; index++ {
+		slots <- struct{}{}
+		steps.Go(func() {
+			failures[index] = step(index)
+			<-slots
+		})
+	}
+	steps.Wait()
+	for _, err := range failures {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
