@@ -8,7 +8,7 @@ import type { Span } from "./tail.js";
 
 /** Where to move records that keep failing. */
 export interface DeadLetterPolicy {
-  /** It must be in the same group as the source log: put the same `{tag}` into both names. */
+  /** Unless the source is a topic, it must be in the source's group: put the same `{tag}` into both names. */
   log: string;
   /** The maximum number of deliveries of a record. */
   attempts: number;
@@ -147,7 +147,7 @@ export async function moveToDeadLetters(
   transport: Transport,
   log: string,
   cursor: string,
-  move: DeadLetter & { claim: number; incarnation: string },
+  move: DeadLetter & { claim: number; incarnation: string; any_group?: true },
 ): Promise<DeadLetter> {
   return callJson(transport, post(log, cursor, "dead-letters"), move);
 }

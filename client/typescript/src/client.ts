@@ -21,6 +21,9 @@ import { type Freshness, type Page, read, type ReadOptions } from "./read.js";
 import { encodeAll, type NewRecord } from "./records.js";
 import { Table } from "./table.js";
 import { tail, type TailedRecord, type TailOptions } from "./tail.js";
+import { TopicProducer } from "./topic-producer.js";
+import { TopicWorker, type TopicWorkerOptions } from "./topic-worker.js";
+import * as topics from "./topics.js";
 import { Worker } from "./worker.js";
 import type { WorkerOptions } from "./worker-options.js";
 import { type Producer, Writer } from "./writer.js";
@@ -170,6 +173,46 @@ export class Quorate {
   /** Deletes a cursor. Its workers end with `CURSOR_NOT_FOUND`. */
   deleteCursor(log: string, cursor: string): Promise<void> {
     return cursors.deleteCursor(this.#transport, log, cursor);
+  }
+
+  /** Creates a topic, or changes the settings of the one that exists. That must have the same number of partitions. */
+  putTopic(topic: string, settings: topics.TopicSettings = {}): Promise<topics.Topic> {
+    return topics.changeTopic(this.#transport, "PUT", topic, settings);
+  }
+
+  /** Changes the settings of a topic, or adds partitions. With more partitions, most keys move to another one. */
+  updateTopic(topic: string, settings: topics.TopicSettings): Promise<topics.Topic> {
+    return topics.changeTopic(this.#transport, "PATCH", topic, settings);
+  }
+
+  /** Describes a topic, with its partitions and the lag of each consumer group. */
+  topic(topic: string): Promise<topics.Topic> {
+    return topics.describeTopic(this.#transport, topic);
+  }
+
+  /** Lists the topics whose names begin with `prefix`, including plain logs. */
+  topics(prefix = ""): Promise<topics.Topics> {
+    return topics.listTopics(this.#transport, prefix);
+  }
+
+  /** Deletes a topic with all its partitions. */
+  deleteTopic(topic: string): Promise<void> {
+    return topics.deleteTopic(this.#transport, topic);
+  }
+
+  /** Returns a producer that sends each record to the partition of its key, as Kafka's Java client does. */
+  async topicProducer(topic: string, options: Durability = {}): Promise<TopicProducer> {
+    checkFields("the options of topicProducer", options, DURABILITY);
+    const partitionCount = await topics.countPartitions(this.#transport, topic);
+    return new TopicProducer(this.#transport, topic, partitionCount, (log) => appendPath(log, options, this.#durability));
+  }
+
+  /**
+   * Opens a worker that processes a topic in order by key. Workers with the same cursor name share its partitions evenly,
+   * and rebalance when one joins, is closed or dies.
+   */
+  consumeTopic(topic: string, cursor: string, options: TopicWorkerOptions = {}): Promise<TopicWorker> {
+    return TopicWorker.open(this.#transport, this.#atomic, topic, cursor, options);
   }
 
   /** Creates a log, or changes the settings of the one that exists. `retention` replaces all limits. */

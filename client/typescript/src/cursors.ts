@@ -59,8 +59,8 @@ export async function listCursors(transport: Transport, log: string): Promise<Cu
   return (await callJson<{ cursors: unknown[] }>(transport, request)).cursors.map(toCursor);
 }
 
-export async function describeCursor(transport: Transport, log: string, cursor: string): Promise<Cursor> {
-  return toCursor(await callJson(transport, { method: "GET", path: cursorPath(log, cursor), repeatable: true }));
+export async function describeCursor(transport: Transport, log: string, cursor: string, signal?: AbortSignal): Promise<Cursor> {
+  return toCursor(await callJson(transport, { method: "GET", path: cursorPath(log, cursor), repeatable: true, signal }));
 }
 
 export async function putCursor(
@@ -82,7 +82,7 @@ export async function deleteCursor(transport: Transport, log: string, cursor: st
   await call(transport, { method: "DELETE", path: cursorPath(log, cursor), repeatable: false }, () => Promise.resolve());
 }
 
-function toCursor(json: unknown): Cursor {
+export function toCursor(json: unknown): Cursor {
   const { stateHex, ...cursor } = camel(json) as Omit<Cursor, "state"> & { stateHex: string };
   const bytes = Uint8Array.from(stateHex.match(/../g) ?? [], (byte) => parseInt(byte, 16));
   try {

@@ -18,6 +18,8 @@ export interface Retry {
 
 /** What a delivery needs from its worker. */
 export interface Source {
+  log: string;
+  partition: number;
   leaseMs: number;
   /** The maximum number of deliveries of a record. */
   attempts: number;
@@ -25,6 +27,7 @@ export interface Source {
   append: (parts: readonly Part[], acknowledgement: Acknowledgement) => Promise<Appended[]>;
   /** Moves a record to the dead-letter log. */
   move: (lease: Lease, offset: number, attempts: number, error: string) => Promise<Failed>;
+  state: () => Content;
   stateChanged: (state: Content) => void;
 }
 
@@ -44,6 +47,21 @@ export class Delivery implements Iterable<DeliveredRecord> {
     this.#source = source;
     this.#lease = lease;
     this.#records = records;
+  }
+
+  /** The log that has the records. */
+  get log(): string {
+    return this.#source.log;
+  }
+
+  /** The partition that has the records. It is 0 unless they come from the worker of a topic. */
+  get partition(): number {
+    return this.#source.partition;
+  }
+
+  /** What was last stored with {@link setState}. Each partition of a topic has its own. */
+  get state(): Content {
+    return this.#source.state();
   }
 
   /** The number of records. */
@@ -139,6 +157,11 @@ export class Delivery implements Iterable<DeliveredRecord> {
     field("state", state);
     this.#lease.nextState = state;
     this.#source.stateChanged(state);
+  }
+
+  /** @internal Waits until the last record is acknowledged, given back or lost. */
+  settled(): Promise<void> {
+    return this.#lease.untilSettled(this.#records.at(-1)?.offset ?? -1);
   }
 
   /** The offset of the given record, or those of all. An argument that is `undefined` by mistake is refused. */

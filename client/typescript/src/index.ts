@@ -8,7 +8,9 @@
  * - `key-order.ts`: writes of one key keep their order
  * - `logs.ts`, `cursors.ts`, `claims.ts`: the single calls for logs, cursors and claims
  * - `worker.ts`, `worker-options.ts`, `delivery.ts`: a worker, and the records that it hands to the program
- * - `lease.ts`, `claim-size.ts`, `missed.ts`, `outages.ts`: a worker's bookkeeping
+ * - `lease.ts`, `claim-size.ts`, `missed.ts`, `outages.ts`, `turns.ts`: a worker's bookkeeping
+ * - `topics.ts`, `topic-producer.ts`, `partitioner.ts`: the single calls for topics, and appending by key
+ * - `topic-worker.ts`, `partition-worker.ts`, `topic-cursors.ts`: a worker that shares a topic's partitions with others
  * - `http.ts`: one request, its timeout, and whether to send it again
  * - `records.ts`, `errors.ts`, `checks.ts`, `spelling.ts`: data as programs see it and on the wire
  */
@@ -32,6 +34,7 @@ export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
 export type { Change, FollowOptions } from "./follow.js";
 export type { AvailableLogs, Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits } from "./logs.js";
+export { partitionFor } from "./partitioner.js";
 export type { Freshness, LogState, Page, ReadOptions, Start } from "./read.js";
 export { withKey } from "./records.js";
 export type { Content, Header, LogRecord, NewHeaders, NewRecord, RecordDetails, Ttl, Value } from "./records.js";
@@ -39,6 +42,9 @@ export type { DeletedRows, DeletePrefixOptions, Found, FoundMany, GetOptions, Ro
 export type { ScanOptions } from "./scan.js";
 export type { Table, WriteOptions } from "./table.js";
 export type { Span, State, TailedRecord, TailOptions } from "./tail.js";
+export type { Sent, TopicProducer } from "./topic-producer.js";
+export type { TopicWorker, TopicWorkerOptions } from "./topic-worker.js";
+export type { ConsumerGroup, Partition, Topic, Topics, TopicSettings, TopicSummary } from "./topics.js";
 export type { Worker } from "./worker.js";
 export type { WorkerOptions } from "./worker-options.js";
 export type { Producer } from "./writer.js";

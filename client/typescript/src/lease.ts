@@ -42,6 +42,8 @@ export class Lease {
   #lingering: ReturnType<typeof setTimeout> | undefined;
   #renewal: ReturnType<typeof setTimeout> | undefined;
   #ended = false;
+  /** Wakes the caller of `untilSettled`. */
+  #changed: (() => void) | undefined;
 
   constructor(holder: Holder, claim: number, claimed: Claimed) {
     this.#holder = holder;
@@ -69,6 +71,13 @@ export class Lease {
     // Giving a record back ends the claim. Until that is sent, earlier records can still be acknowledged.
     const end = this.over.aborted ? (this.#back[0]?.offset ?? 0) : Infinity;
     return offset >= this.#doneTo && offset < end;
+  }
+
+  /** Waits until a record is acknowledged, given back or lost. For one caller at a time. */
+  async untilSettled(offset: number): Promise<void> {
+    while (this.holds(offset)) {
+      await new Promise<void>((resolve) => { this.#changed = resolve; });
+    }
   }
 
   done(offset: number): void {
@@ -135,6 +144,7 @@ export class Lease {
       clearTimeout(this.#lingering);
       clearTimeout(this.#renewal);
       this.#over.abort();
+      this.#changed?.();
       this.#holder.ended(this, error);
     }
   }
@@ -183,6 +193,7 @@ export class Lease {
   }
 
   #sendSoon(): void {
+    this.#changed?.();
     if (this.#done.length + this.#back.length > 0) {
       this.#state = this.nextState ?? this.#state;
       this.nextState = undefined;

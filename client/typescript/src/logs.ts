@@ -50,7 +50,7 @@ export type LogSettings = BothSpellings<{
   table?: TableLimits;
 }>;
 
-interface WireLog {
+export interface WireLog {
   name: string;
   group: number;
   incarnation: string;
@@ -193,7 +193,7 @@ function toSnake(what: string, settings: object, names: readonly string[]): Reco
   return Object.fromEntries(names.map((name) => [snakeName(name), value(name)]));
 }
 
-function toLog(log: WireLog): Log {
+export function toLog(log: WireLog): Log {
   // These aliases are not enumerable, so that in `{ ...log.retention, max_records: 5 }` no old value overrides the 5.
   for (const name of Object.keys(log.retention ?? {})) {
     if (camelName(name) !== name) {

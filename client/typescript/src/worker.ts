@@ -18,6 +18,7 @@ import { MissedRecords } from "./missed.js";
 import { Outages } from "./outages.js";
 import { read, type ReadOptions } from "./read.js";
 import type { Content } from "./records.js";
+import type { Turn, Turns } from "./turns.js";
 import { checkOptions, type WorkerOptions } from "./worker-options.js";
 
 /** The longest that one request waits for records. */
@@ -35,12 +36,25 @@ const SUSPECTS = 1000;
 /** The gateway keeps 1,024 bytes of an error. This only keeps the request small. */
 const MAX_ERROR_LENGTH = 2048;
 
+/** The time between two claims on a partition. They don't wait at the gateway, because partitions claim in turn. */
+const HANDOVER_MS = 500;
+
+/** The partition of a topic that a worker serves. */
+export interface Share {
+  partition: number;
+  /** Limits its deliveries, so that neither the other partitions nor a handover wait for long. */
+  size: ClaimSize;
+  /** Set if attempts are limited. */
+  turns: Turns | undefined;
+}
+
 /** Works on the records of a cursor. It waits out outages of any length. Leaving a loop over it closes it. */
 export class Worker implements AsyncIterable<Delivery> {
   readonly #transport: Transport;
   readonly #log: string;
   readonly #cursor: string;
   readonly #options: WorkerOptions;
+  readonly #share: Share | undefined;
   readonly #leaseMs: number;
   readonly #outages: Outages;
   readonly #missed: MissedRecords;
@@ -51,6 +65,8 @@ export class Worker implements AsyncIterable<Delivery> {
   readonly #stopping = new AbortController();
   #deliveries: AsyncGenerator<Delivery, void, void> | undefined;
   #attempt = randomId();
+  /** Kept while a record of a partition has its last attempt. */
+  #turn: Turn | undefined;
   /** The last claim has no answer, so the cluster may have handed out records. */
   #claiming = false;
   /** A loss that `flush` has not reported yet. */
@@ -61,10 +77,19 @@ export class Worker implements AsyncIterable<Delivery> {
   #deadLetters = 0;
   #state: Content = "";
 
-  private constructor(transport: Transport, atomic: AtomicAppends, log: string, cursor: string, options: WorkerOptions) {
+  private constructor(
+    transport: Transport,
+    atomic: AtomicAppends,
+    log: string,
+    cursor: string,
+    options: WorkerOptions,
+    share?: Share,
+  ) {
     this.#outages = new Outages((error) => { this.#notify(options.onOutage, error); });
     this.#missed = new MissedRecords((missed) => { this.#notify(options.onMissed, missed); });
-    this.#transport = { ...transport, outages: this.#outages };
+    // The worker of a topic tracks the outages of all its partitions.
+    this.#transport = { outages: this.#outages, ...transport };
+    this.#share = share;
     this.#log = log;
     this.#cursor = cursor;
     this.#options = options;
@@ -75,11 +100,14 @@ export class Worker implements AsyncIterable<Delivery> {
       ended: (lease, error) => { this.#ended(lease, error); },
     };
     this.#source = {
+      log,
+      partition: share?.partition ?? 0,
       leaseMs: this.#leaseMs,
       attempts: options.deadLetter?.attempts ?? Infinity,
       stopping: this.#stopping.signal,
       append: (parts, done) => atomic.append(this.#transport, parts, { acknowledgements: [{ log, cursor, ...done }] }),
       move: (lease, offset, attempts, error) => this.#move(lease, offset, attempts, error),
+      state: () => this.#state,
       stateChanged: (state) => { this.#state = state; },
     };
   }
@@ -103,6 +131,26 @@ export class Worker implements AsyncIterable<Delivery> {
       worker.#stop();
     }
     return worker;
+  }
+
+  /** @internal The cursor exists already. The first call of `next` claims it. */
+  static ofPartition(
+    transport: Transport,
+    atomic: AtomicAppends,
+    log: string,
+    cursor: string,
+    options: WorkerOptions,
+    share: Share,
+  ): Worker {
+    const worker = new Worker(transport, atomic, log, cursor, options, share);
+    worker.#deliveries = worker.#runPartition(share);
+    options.signal?.addEventListener("abort", worker.#stop);
+    return worker;
+  }
+
+  /** @internal Has the same effect as the signal in the options. */
+  stop(): void {
+    this.#stop();
   }
 
   /** The number of records that this worker has moved to the dead-letter log. */
@@ -165,6 +213,7 @@ export class Worker implements AsyncIterable<Delivery> {
     this.#stop();
     this.#options.signal?.removeEventListener("abort", this.#stop);
     await this.#deliveries?.return();
+    this.#turn?.endAfter(0);
     try {
       await Promise.all([...this.#leases].map((lease) => lease.release()));
       if (this.#claiming && this.#failed === undefined) {
@@ -237,7 +286,8 @@ export class Worker implements AsyncIterable<Delivery> {
       leaseMs: this.#leaseMs,
       ...(worker === undefined ? {} : { worker }),
       ...(maxRecords === undefined ? {} : { maxRecords }),
-      ...(deadLetter && { deadLetter: { ...deadLetter, check: how.create !== undefined } }),
+      // The gateway would move records in one step, which needs both logs in one group.
+      ...(deadLetter && !this.#share && { deadLetter: { ...deadLetter, check: how.create !== undefined } }),
     });
     this.#claiming = false;
     this.#state = claimed.state;
@@ -251,6 +301,23 @@ export class Worker implements AsyncIterable<Delivery> {
     this.#leases.add(lease);
     lease.settled(claimed.deadLetters.map(({ offset }) => offset));
     return [claimed, lease];
+  }
+
+  async *#runPartition({ turns }: Share): AsyncGenerator<Delivery, void, void> {
+    const { signal } = this.#stopping;
+    for (;;) {
+      this.#turn = await turns?.take();
+      signal.throwIfAborted();
+      const [claimed, lease] = await this.#claim({ signal });
+      this.#turn?.endAfter(claimed.handed[0]?.deliveries === this.#source.attempts ? this.#leaseMs : 0);
+      if (lease === undefined) {
+        await sleep(Math.min(claimed.retryAfterMs ?? HANDOVER_MS, HANDOVER_MS), signal);
+      } else {
+        yield* this.#ordered(lease, claimed);
+        await this.#flushAll();
+        this.#turn?.endAfter(0);
+      }
+    }
   }
 
   async *#run([claimed, lease]: [Claimed, Lease | undefined]): AsyncGenerator<Delivery, void, void> {
@@ -290,11 +357,13 @@ export class Worker implements AsyncIterable<Delivery> {
       if (first.offset > next) {
         this.#missed.skipped(next, first.offset);
       }
-      const taken = records.splice(0, first.offset < suspectsEnd ? 1 : records.length);
+      const most = this.#options.maxRecords ?? this.#share?.size.size ?? records.length;
+      const taken = records.splice(0, first.offset < suspectsEnd ? 1 : most);
       next = first.offset + taken.length;
       yield* this.#deliver(lease, taken);
       if (next < suspectsEnd) {
         await lease.flush();
+        this.#turn?.endAfter(0);
       }
     }
   }
@@ -372,7 +441,7 @@ export class Worker implements AsyncIterable<Delivery> {
     // Encoding replaces lone surrogates, which the gateway would refuse.
     const error = new TextDecoder().decode(new TextEncoder().encode(message.slice(0, MAX_ERROR_LENGTH)));
     try {
-      const move = { ...lease.id, offset, log, attempts, error };
+      const move = { ...lease.id, offset, log, attempts, error, ...(this.#share && { any_group: true as const }) };
       const moved = await moveToDeadLetters(this.#transport, this.#log, this.#cursor, move);
       lease.settled([offset]);
       this.#moved(moved);
@@ -384,6 +453,10 @@ export class Worker implements AsyncIterable<Delivery> {
         return "returned";
       }
       if (!isLoss(thrown)) {
+        if (this.#share) {
+          // The partition would otherwise wait for this record. Its next claim tries to move it again.
+          lease.giveBack(offset, 0);
+        }
         throw thrown;
       }
       lease.end(thrown);

@@ -46,7 +46,10 @@ export class Writer implements Producer {
   ) {}
 
   async append(given: NewRecord | readonly NewRecord[]): Promise<Appended> {
-    const records = encodeAll(given);
+    return this.appendEncoded(encodeAll(given));
+  }
+
+  appendEncoded(records: string[]): Promise<Appended> {
     const characters = records.reduce((sum, record) => sum + record.length + 1, 0);
     return new Promise((resolve, reject) => {
       this.#queue.push({ records, characters, calledAt: Date.now(), alone: false, resolve, reject });

@@ -12,6 +12,7 @@ import { programs } from "./programs.js";
 import { queue } from "./queue.js";
 import { RealGateway } from "./real.js";
 import { tables } from "./tables.js";
+import { topics } from "./topics.js";
 import { workers } from "./workers.js";
 
 const binaries = process.env["QUORATE_BIN_DIR"] ?? "";
@@ -33,6 +34,7 @@ for (const kind of ["fake", "real"] as const) {
       tables(real);
       workers(real);
       queue(real);
+      topics(real);
     }
     suite(quorate, url, network, kind === "real" ? () => real.replaceLeader() : () => Promise.resolve());
   });

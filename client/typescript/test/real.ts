@@ -78,6 +78,11 @@ export class RealGateway {
     this.#quorate(["log", "trim", log, "--before", String(before)]);
   }
 
+  /** Replaces a lost partition with an empty one. */
+  recreatePartition(topic: string, partition: number): void {
+    this.#quorate(["topic", "recreate", topic, "--partition", String(partition)]);
+  }
+
   /** Ends the gateway, with all its connections. */
   async endGateway(): Promise<void> {
     await this.#launcher.kill("gateway");
