@@ -11,6 +11,7 @@ const CHART = { width: 120, height: 30, bars: 40, samples: 100 };
 
 const isInternal = name => /^_(kafka|quorate)\//.test(name);
 const topicId = log => log.attributes?.['kafka.id'];
+const isCompacted = log => log.table && log.attributes?.['kafka.config.cleanup.policy'] !== 'delete';
 const partitionCount = log => Number(log.attributes?.['kafka.partitions'] ?? 1);
 
 /** The topic's name and id and the partition's number, if this log is one partition of several. */
@@ -87,7 +88,7 @@ export class Catalog {
     for (const entry of taken) {
       const [first] = entry.logs;
       const kind = entry.kind === 'topic'
-        ? [first.table ? 'compacted topic' : 'topic', h('small', null, plural(partitionCount(first), 'partition'))]
+        ? [isCompacted(first) ? 'compacted topic' : 'topic', h('small', null, plural(partitionCount(first), 'partition'))]
         : entry.kind;
       entry.cells = { kind: h('div', null, kind), records: h('div'), size: h('div'), appended: h('div'), consumers: h('div', null, '…') };
       showTotals(entry, entry.logs);
@@ -143,7 +144,6 @@ export class LagHistory {
 
   chart(name) {
     const samples = this.#samples.get(name);
-    if (!samples) return '–';
     const first = samples[0];
     const last = samples.at(-1);
     const highest = Math.max(...samples.map(({ lag }) => lag));
@@ -155,7 +155,7 @@ export class LagHistory {
       chart(`The lag went from ${count(first.lag)} to ${count(last.lag)}, and was at most ${count(highest)}`,
         svg('polygon', { class: 'area', points: `0,${CHART.height} ${points} ${CHART.width},${CHART.height}` }),
         svg('polyline', { class: 'line', points })),
-      h('small', null, samples.length > 1 ? `${change === '0' ? 'no change' : change} in ${age(first.at)}` : 'measuring …'),
+      h('small', null, samples.length > 1 ? `${change === '0' ? '±0' : change} in ${age(first.at)}` : 'measuring …'),
     ];
   }
 }
@@ -203,7 +203,7 @@ function groupColumns(topic, lags) {
       warning(total(cursorsOf(group), cursor => cursor.missed_records), missed => `${count(missed)} trimmed unread`),
       warning(total(cursorsOf(group), cursor => cursor.dead_letters), moved => plural(moved, 'dead letter')),
     ], 'number'],
-    ['Trend', group => lags.chart(groupKey(group))],
+    ['Trend', group => (topic.uncounted_partitions.length ? '–' : lags.chart(groupKey(group)))],
     ['By partition', group => partitionBars(group.partitions, topic.partition_count)],
     ['Oldest waiting', group => {
       const times = cursorsOf(group).flatMap(cursor => cursor.oldest_ms ?? []);
@@ -220,7 +220,7 @@ const ofLog = draw => ({ log }) => (log ? draw(log) : '–');
 
 const PARTITION_COLUMNS = [
   ['Partition', ({ partition }) => h('span', null, String(partition))],
-  ['Log', ({ log, state }) => (log ? h('a', { href: logLink(log.name), 'data-focus': `log ${log.name}` }, log.name) : h('span', { class: 'tag' }, state))],
+  ['Log', ({ log, state }) => (log ? h('a', { href: logLink(log.name), 'data-focus': `partition ${log.name}` }, log.name) : h('span', { class: 'tag' }, state))],
   ['Group', ofLog(log => String(log.group)), 'number'],
   ['Records', ofLog(log => recordsView(log.records, log.table?.keys)), 'number'],
   ['Size', ofLog(log => size(sizeOf(log))), 'number'],
