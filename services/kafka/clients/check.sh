@@ -6,7 +6,8 @@ HERE=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 source "$HERE/../../../cluster/lib.sh"
 PATH=$PATH:/usr/local/go/bin
 
-ALL=(kcat franz-go sarama confluent-kafka kafka-python aiokafka kafkajs java console streams flink connect verifiable)
+ALL=(kcat franz-go sarama confluent-kafka kafka-python aiokafka kafkajs java console streams flink connect verifiable
+  whole-topic)
 
 usage() {
   cat <<TEXT
@@ -77,6 +78,7 @@ find_lacking() {
     confluent-kafka | kafka-python | aiokafka)
       python3 -m pip --version >/dev/null 2>&1 || apt_install pip3:python3-pip || lacking=pip ;;
     kafkajs) command -v npm >/dev/null || lacking=npm ;;
+    whole-topic) { has_java && command -v go >/dev/null; } || lacking='a JDK, Maven and Go' ;;
     kcat) apt_install kcat:kcat || lacking=kcat ;;
     connect) { has_java && apt_install kcat:kcat && has_postgres; } || lacking='a JDK, Maven, kcat and PostgreSQL' ;;
     *) { has_java && apt_install kcat:kcat; } || lacking='a JDK, Maven and kcat' ;;
@@ -90,6 +92,7 @@ install() {
     confluent-kafka | kafka-python | aiokafka) once python python/requirements.txt with_pip ;;
     kafkajs) once node node/package-lock.json with_npm ;;
     java) build_java kafka Adapter ;;
+    whole-topic) build_java kafka Adapter; go -C "$ROOT/client/conformance/go" build -o "$TOOLS" ./topicworker ;;
     console | verifiable) build_java kafka ;;
     streams) build_java kafka WordCount ;;
     flink) build_java kafka Adapter; build_java flink UpperCase ;;

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from suite import connect, console, kcat, libraries, processors, verifiable
+from suite import connect, console, kcat, libraries, processors, verifiable, whole_topic
 from suite.processes import Failure
 from suite.servers import Apache, LaunchError, Quorate, Server
 from suite.trial import Trial
@@ -26,6 +26,7 @@ CHECKS: dict[str, Callable[[Trial], None]] = {
     "flink": processors.check_flink,
     "connect": connect.check,
     "verifiable": verifiable.check,
+    "whole-topic": whole_topic.check,
 }
 
 

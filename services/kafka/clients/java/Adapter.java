@@ -59,9 +59,10 @@ public class Adapter {
     static Object produce(Map<String, Object> settings, String topic, JsonNode request) throws Exception {
         settings.put("compression.type", request.path("codec").asText("none"));
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            Integer partition = request.has("partition") ? Integer.valueOf(request.get("partition").asInt()) : null;
             var sent = new ArrayList<Future<RecordMetadata>>();
             for (var given : request.get("records")) {
-                var record = new ProducerRecord<>(topic, request.get("partition").asInt(), given.get("timestamp").asLong(),
+                var record = new ProducerRecord<>(topic, partition, given.get("timestamp").asLong(),
                         given.get("key").textValue(), given.get("value").textValue());
                 for (var header : given.get("headers")) {
                     record.headers().add(header.get(0).asText(), header.get(1).asText().getBytes(StandardCharsets.UTF_8));

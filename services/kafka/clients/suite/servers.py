@@ -1,4 +1,4 @@
-"""The two servers that clients run against. Both listen on free ports of loopback."""
+"""The servers that clients run against. All listen on free ports of loopback."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .tap import Tap
 sys.path.append(str(Path(__file__).resolve().parents[4] / "local"))
 from launcher import Launched, Launcher, LaunchError
 
-__all__ = ["PORT", "ROOT", "Apache", "LaunchError", "Launched", "Quorate", "Server", "address"]
+__all__ = ["PORT", "ROOT", "Apache", "FourGroups", "LaunchError", "Launched", "Quorate", "Server", "address"]
 
 ROOT = Path(__file__).resolve().parents[4]
 PORT = reserve(104)
@@ -146,3 +146,26 @@ class Quorate(Server):
 
     def _works(self, *arguments: str) -> bool:
         return attempt(self._programs / "quorate", *arguments, env=self._env).returncode == 0
+
+
+class FourGroups(Server):
+    """Three nodes with four groups and one gateway, without TLS."""
+
+    name = "quorate"
+
+    def __init__(self, folder: Path, cleanup: ExitStack) -> None:
+        super().__init__(folder, cleanup)
+        self._programs = Path(os.environ["QUORATE_BIN_DIR"])
+        self._env = {"HOME": str(folder), "QUORATE_PROFILE": os.devnull}
+        launcher = Launcher(self._programs, folder, "--small-files", "--set", "groups=4", env=self._env)
+        cleanup.callback(launcher.close)
+        launcher.start_nodes()
+        launcher.wait_for_nodes()
+        self.endpoints = ",".join(launcher.endpoints)
+        self.address = address(23)
+        words = ("gateway", "--kafka", self.address, "--endpoints", self.endpoints)
+        launcher.launch("gateway", "quorate", *words).wait_until_ready()
+
+    def command(self, *arguments: str) -> str:
+        options = ("--endpoints", self.endpoints, "--timeout", "60s")
+        return run(self._programs / "quorate", *options, *arguments, env=self._env)
