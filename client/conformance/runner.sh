@@ -35,7 +35,7 @@ case $sdk in
     command -v go >/dev/null || missing 'there is no go'
     cd go
     go mod download
-    go vet .
+    go vet ./...
     go build -o "$folder/go" .
     command=("$folder/go")
     ;;

@@ -40,6 +40,8 @@ type command struct {
 	Shared         bool     `json:"shared"`
 	Attempts       int      `json:"attempts"`
 	Fail           []string `json:"fail"`
+	Topic          bool     `json:"topic"`
+	Partitions     int      `json:"partitions"`
 }
 
 type answer map[string]any
@@ -130,6 +132,8 @@ func run(client *quorate.Client, c command) (answer, error) {
 		return answer{"start": start}, err
 	case "work":
 		return work(ctx, client, c)
+	case "topic":
+		return callTopic(ctx, client, c)
 	case "consume":
 		return answer{}, consume(ctx, client, c)
 	default:

@@ -36,7 +36,7 @@ func consume(ctx context.Context, client *quorate.Client, c command) error {
 // Works until c.Count records are done or dead. Those with a value in c.Fail always fail.
 func work(ctx context.Context, client *quorate.Client, c command) (answer, error) {
 	done, dead := []string{}, []answer{}
-	consumer, err := client.Consume(ctx, c.Log, c.Cursor, quorate.ConsumeOptions{
+	consumer, err := openWorker(ctx, client, c, quorate.ConsumeOptions{
 		Shared: c.Shared, DeadLetterLog: c.To, MaxDeliveries: c.Attempts,
 		OnDeadLetter: func(letter quorate.DeadLetter) {
 			dead = append(dead, answer{"offset": letter.Offset, "attempts": letter.Attempts, "error": letter.Error})

@@ -46,6 +46,7 @@ class Events:
             "run a command under the lock": _before(lambda: cluster.hold_lock(log)),
             "fence the log": _before(self._fence),
             "recreate the log": _before(self._recreate),
+            "delete partition 2": _before(self._delete_partition),
         }
 
     def fault(self, name: str) -> Fault:
@@ -71,6 +72,10 @@ class Events:
     def _fence(self) -> None:
         # On a busy machine, a fence may be repeated, and so raise the epoch by more than one.
         self.epochs.append(int(self._cluster.quorate("fence", self._log, "--epoch-only")))
+
+    def _delete_partition(self) -> None:
+        self._cluster.quorate("log", "delete", f"{self._log}/2", "--yes")
+        self._history.forget("log/2")
 
     def _recreate(self) -> None:
         self._cluster.quorate("log", "delete", self._log, "--yes")

@@ -25,6 +25,8 @@ class History:
             case "append" | "append_each" | "produce" as kind:
                 outcomes = _outcomes(answer, command)
                 self._appended[log].append(Appended(command["records"], outcomes, kind != "append_each", step))
+            case "topic" if "results" in answer:
+                self._note_by_key(step, command, answer)
             case "append_multi":
                 self._appended[log].append(Appended(command["records"], _outcomes(answer, command), step=step))
                 copies = [f"{record} copy" for record in command["records"]]
@@ -41,6 +43,16 @@ class History:
                 start = command["since"] if "since" in command else command.get("from", 0)
                 first = gaps[-1][1] if gaps else start
                 self._seen[log].append(Seen(first, answer["records"], step, command.get("count")))
+
+    def _note_by_key(self, step: int, command: Json, answer: Json) -> None:
+        topic = command.get("log", "log")
+        parts: dict[int, Appended] = defaultdict(lambda: Appended([], [], step=step))
+        outcomes = _outcomes(answer, command)
+        for record, partition, outcome in zip(command["records"], answer["partitions"], outcomes, strict=True):
+            parts[partition].records.append(record)
+            parts[partition].outcomes.append(outcome)
+        for partition, part in parts.items():
+            self._appended[f"{topic}/{partition}" if partition else topic].append(part)
 
     def note_other(self, log: str, record: str) -> None:
         """Adds a record that was appended without the SDK."""

@@ -31,8 +31,10 @@ _numbers = count(1)
 def play(cluster: Cluster, sdk: Sdk, scenario: Scenario) -> list[str]:
     """Returns what is wrong."""
     cluster.start_missing()
-    # With a common tag, all logs are in one group.
-    game = _Game(cluster, sdk, f"{{{sdk.name}-{scenario.name}-{next(_numbers)}}}/")
+    name = f"{sdk.name}-{scenario.name}-{next(_numbers)}"
+    has_topic = any(call.command["do"] == "topic" for step in scenario.steps for call in step.calls)
+    # With a common tag, all logs are in one group. A topic's name can't have one.
+    game = _Game(cluster, sdk, f"{name}." if has_topic else f"{{{name}}}/")
     try:
         for number, step in enumerate(scenario.steps, 1):
             game.play(number, step)
@@ -80,6 +82,9 @@ class _Game:
     def _differences(self, call: Call, answer: Json) -> list[str]:
         """Compares an answer with the fields that the scenario gives, in which log names have no prefix."""
         actual = json.loads(json.dumps(answer).replace(self.prefix, ""))
+        if call.command.get("topic"):
+            # A topic promises an order only among the records of one key.
+            actual.get("done", []).sort(key=lambda value: value.partition(":")[0])
         return [
             f"{call.command['do']} returned {key} {actual.get(key)}, not {expected}"
             for key, expected in call.answer.items()

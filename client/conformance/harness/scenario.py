@@ -25,6 +25,7 @@ COMMANDS = {
     "tail",
     "consume",
     "work",
+    "topic",
 }
 
 

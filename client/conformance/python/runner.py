@@ -9,10 +9,12 @@ import sys
 import uuid
 from collections.abc import Awaitable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from lock import with_lock
 from tables import call_table, copy
+from topics import call_topic
 
 import quorate
 
@@ -74,6 +76,8 @@ async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911, 
             return {"start": (await client.trim_log(log, command["before"])).start_offset}
         case "append_multi":
             return await append_multi(client, command)
+        case "topic":
+            return await call_topic(client, command)
         case other:
             return {"unsupported": other}
 
@@ -154,10 +158,10 @@ async def work(client: quorate.Client, command: Json) -> Json:
     """Acknowledges or fails each record, until `count` of them are done or dead letters."""
     done: list[str] = []
     dead: list[quorate.DeadLetter] = []
-    async with client.consume(
+    of_log = partial(client.consume, shared=command.get("shared", False))
+    async with (client.consume_topic if command.get("topic") else of_log)(
         command["log"],
         command["cursor"],
-        shared=command.get("shared", False),
         dead_letter=(command["attempts"], command["to"]),
         on_dead_letter=dead.append,
     ) as deliveries:

@@ -6,6 +6,7 @@ import { createInterface } from "node:readline";
 import { Quorate, QuorateError } from "../../typescript/dist/index.js";
 import { withLock } from "./lock.mjs";
 import { callTable, copy } from "./tables.mjs";
+import { callTopic } from "./topics.mjs";
 
 /**
  * A command from the harness. The README lists them.
@@ -13,7 +14,7 @@ import { callTable, copy } from "./tables.mjs";
  *   do: string, log: string, records: string[], expected_offset?: number, writer_epoch?: number,
  *   batch?: number, flush_every?: number, producer?: string, from?: number, count: number, timeout_ms?: number,
  *   to: string, before: number, since_ms?: number, skip_trimmed?: boolean, cursor: string, until: string,
- *   lease_ms?: number, attempts: number, shared?: boolean, fail: string[],
+ *   lease_ms?: number, attempts: number, shared?: boolean, topic?: boolean, fail: string[],
  * }} Command
  */
 
@@ -82,6 +83,8 @@ async function run(quorate, command) {
       return consume(quorate, command);
     case "work":
       return work(quorate, command);
+    case "topic":
+      return callTopic(quorate, command);
     default:
       throw new Error(`unknown command ${command.do}`);
   }
@@ -144,11 +147,11 @@ async function consume(quorate, { log, cursor, to, until, lease_ms: leaseMs }) {
  * @param {Command} command
  * @returns {Promise<object>}
  */
-async function work(quorate, { log, cursor, to, attempts, shared, fail, count }) {
+async function work(quorate, { log, cursor, to, attempts, shared, topic, fail, count }) {
   const done = [];
   /** @type {object[]} */
   const dead = [];
-  const worker = await quorate.consume(log, cursor, {
+  const worker = await quorate[topic ? "consumeTopic" : "consume"](log, cursor, {
     shared,
     deadLetter: { log: to, attempts },
     onDeadLetter: ({ offset, attempts, error }) => dead.push({ offset, attempts, error }),

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"quorate"
+)
+
+// The worker that stays open from join to leave.
+var member *quorate.TopicConsumer
+
+func callTopic(ctx context.Context, client *quorate.Client, c command) (answer, error) {
+	var err error
+	switch c.Call {
+	case "create":
+		_, err = client.CreateTopic(ctx, c.Log, quorate.TopicOptions{Partitions: c.Partitions})
+	case "send":
+		return send(ctx, client, c)
+	case "join":
+		if member == nil {
+			options := quorate.ConsumeOptions{Lease: time.Duration(c.LeaseMS) * time.Millisecond}
+			member, err = client.ConsumeTopic(ctx, c.Log, c.Cursor, options)
+		}
+		for err == nil && len(member.Partitions()) != c.Partitions {
+			time.Sleep(20 * time.Millisecond)
+		}
+	case "leave":
+		err = member.Close(ctx)
+		member = nil
+	default:
+		panic("topics have no call " + c.Call)
+	}
+	return answer{}, err
+}
+
+// Sends each record with the text before its colon as the key, without waiting for each answer.
+func send(ctx context.Context, client *quorate.Client, c command) (answer, error) {
+	producer, err := client.NewTopicProducer(ctx, c.Log, quorate.ProducerOptions{})
+	if err != nil {
+		return nil, err
+	}
+	all := make([]quorate.Sent, len(c.Records))
+	for at, value := range c.Records {
+		key, _, _ := strings.Cut(value, ":")
+		if all[at], err = producer.Send(ctx, quorate.Record{Key: []byte(key), Value: []byte(value)}); err != nil {
+			return nil, err
+		}
+	}
+	var partitions []int
+	var results []answer
+	for _, sent := range all {
+		partitions = append(partitions, sent.Partition)
+		results = append(results, result(sent.Wait(ctx)))
+	}
+	return answer{"partitions": partitions, "results": results}, producer.Close(ctx)
+}
+
+// The consumer of a log or of a topic.
+type worker interface {
+	Next(context.Context) (*quorate.Delivery, error)
+	Close(context.Context) error
+}
+
+func openWorker(ctx context.Context, client *quorate.Client, c command, options quorate.ConsumeOptions) (worker, error) {
+	if c.Topic {
+		return client.ConsumeTopic(ctx, c.Log, c.Cursor, options)
+	}
+	return client.Consume(ctx, c.Log, c.Cursor, options)
+}
