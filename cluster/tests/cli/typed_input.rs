@@ -164,6 +164,7 @@ fn quoted_keys_get_a_notice_unless_they_are_read_as_csv() {
     has(&stderr(&cluster, "append t --key-separator ,", input, 0), "add --format csv");
     stderr(&cluster, "append t --key-separator , --format csv", input, 0);
     assert_eq!(cluster.ok(&["get", "t", "tea, green"]), "1\n");
+    has(&stderr(&cluster, "append t --format csv", input, 0), "if it is data, use --columns");
 }
 
 #[test]

@@ -281,6 +281,7 @@ impl Run<'_> {
     }
 
     fn sum_up(&self, tally: &Tally, id: Option<ProducerId>) -> Result<(), Failure> {
+        options::explain_no_rows(&self.args.input, tally.records(), self.output);
         tally.write(&self.args.log, id, self.created, &self.notices.borrow(), self.output)?;
         let Some(separator) = &self.args.input.key_separator else { return Ok(()) };
         match (tally.keyed(), tally.records() - tally.keyed()) {

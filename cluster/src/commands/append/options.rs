@@ -12,6 +12,7 @@ use quorate_kit::{
         source::Source,
         split::{Framing, Splitter},
     },
+    output::Output,
 };
 
 use crate::args::{AppendArgs, InputArgs};
@@ -43,6 +44,14 @@ fn csv_key(args: &InputArgs) -> csv::Key {
         (Some(field), _) => csv::Key::Column(field.as_str().to_owned()),
         (None, Some(separator)) => csv::Key::FirstCell(separator.as_bytes()[0]),
         (None, None) => csv::Key::None,
+    }
+}
+
+/// A CSV file of one row has no batch that could carry the notice about its columns.
+pub fn explain_no_rows(args: &InputArgs, records: u64, output: Output) {
+    let expects_names = args.key_separator.is_none() && args.csv.columns.is_empty();
+    if args.format == Framing::Csv && expects_names && records == 0 {
+        output.note("the first row of CSV names the columns; if it is data, use --columns");
     }
 }
 

@@ -100,6 +100,7 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
     progress.done();
     ended.map_err(|failure| produced.explain(failure))?;
     client.close().await;
+    options::explain_no_rows(&args.input, produced.records, output);
     produced.report(&topic, output)
 }
 

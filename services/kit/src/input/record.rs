@@ -135,7 +135,9 @@ fn explained(error: &JsonError, piece: &[u8]) -> String {
             "{error}; to append any JSON as it is, use --format documents, or --format lines for text"
         ),
         (JsonError::Syntax(_), _) if !matches!(piece, [b'{' | b'[' | b'"', ..]) => {
-            format!("{error}; to append lines of text, use --format lines")
+            format!(
+                "{error}; for CSV, use --format csv; to append lines of text, use --format lines"
+            )
         }
         _ => error.to_string(),
     }

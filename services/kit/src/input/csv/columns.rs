@@ -39,7 +39,8 @@ impl Columns {
                 2 => quoted(&row.cells[1]),
                 _ => quoted(&String::from_utf8_lossy(row.after_first_cell())),
             };
-            return self.keyed(row, 0, &value).map(Some);
+            self.report_spaces(row);
+            return Self::keyed(row, 0, &value).map(Some);
         }
         if std::mem::take(&mut self.is_first_row) {
             let has_names = self.names.is_empty();
@@ -57,8 +58,9 @@ impl Columns {
             }
         }
         let value = self.object(row)?;
+        self.report_spaces(row);
         match self.key_column {
-            Some(column) => self.keyed(row, column, &value).map(Some),
+            Some(column) => Self::keyed(row, column, &value).map(Some),
             None => Ok(Some(format!("{{\"value\":{value}}}"))),
         }
     }
@@ -71,7 +73,13 @@ impl Columns {
             return Err(format!("two columns are named {name:?}"));
         }
         let Key::Column(wanted) = &self.key else { return Ok(()) };
-        let column = self.names.iter().position(|name| name == wanted).ok_or_else(|| {
+        let is_similar = |at: &usize| self.names[*at].to_lowercase() == wanted.to_lowercase();
+        let similar: Vec<usize> = (0..self.names.len()).filter(is_similar).collect();
+        let column = match similar[..] {
+            [only] => Some(only),
+            _ => self.names.iter().position(|name| name == wanted),
+        };
+        let column = column.ok_or_else(|| {
             format!(
                 "there is no column {wanted:?}, only {}; if this line is a title, use --skip-lines, \
                  and if it is data, --columns",
@@ -104,15 +112,25 @@ impl Columns {
         Ok(format!("{{{}}}", fields.join(",")))
     }
 
-    fn keyed(&mut self, row: &Row<'_>, column: usize, value: &str) -> Result<String, String> {
+    fn keyed(row: &Row<'_>, column: usize, value: &str) -> Result<String, String> {
         let key = &row.cells[column];
         if key.trim().is_empty() {
             return Err(format!("the key in cell {} is empty", column + 1));
         }
-        if key.trim() != key && !std::mem::replace(&mut self.has_reported_spaces, true) {
-            self.notify(format!("line {}: the key {key:?} keeps the spaces around it", row.line));
-        }
         Ok(format!("{{\"key\":{},\"value\":{value}}}", quoted(key)))
+    }
+
+    fn report_spaces(&mut self, row: &Row<'_>) {
+        if !self.has_reported_spaces
+            && let Some(column) = row.cells.iter().position(|cell| cell.trim().len() < cell.len())
+        {
+            self.has_reported_spaces = true;
+            self.notify(format!(
+                "line {}: cell {} keeps the spaces around it",
+                row.line,
+                column + 1
+            ));
+        }
     }
 
     fn listed(&self) -> String {

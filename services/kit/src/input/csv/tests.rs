@@ -63,6 +63,14 @@ fn the_first_cell_can_be_the_key_of_the_rest() {
     assert_eq!(converted(input, 0, CsvArgs::default(), Key::FirstCell(b',')).unwrap(), want);
 }
 
+#[test]
+fn the_case_of_the_key_column_matters_only_among_similar_names() {
+    for input in ["a,ID\n1,2", "ID,id\n1,2"] {
+        assert_eq!(by_id(input.as_bytes(), CsvArgs::default()).unwrap()[0]["key"], "2");
+    }
+    assert!(by_id(b"ID,Id\n1,2", CsvArgs::default()).is_err());
+}
+
 proptest! {
     #[test]
     fn any_cells_survive(
