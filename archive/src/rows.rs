@@ -18,7 +18,9 @@ impl Log {
     /// archived table is itself an incomplete copy.
     #[must_use]
     pub fn lacks_rows(&self) -> bool {
-        self.info.table.is_some() && self.contiguous_from > 0 && self.current_rows().is_none()
+        let Some(table) = self.info.table else { return false };
+        let cleanup = table.limits.and_then(|limits| limits.cleanup).unwrap_or_default();
+        self.contiguous_from > cleanup.first_offset && self.current_rows().is_none()
     }
 
     /// Rows from before a gap don't count: it may have changed or deleted any of them.
@@ -49,9 +51,12 @@ impl Archive {
                 |from_offset| Span { log: name.clone(), incarnation, from_offset, to_offset };
             let rows = log.current_rows();
             let located = rows.map(|rows| rows.locate(name, incarnation)).unwrap_or_default();
-            stored.extend(located.into_iter().filter(|l| l.block.first_offset < to_offset));
-            below.push(span(0));
-            records.push(span(rows.map_or(log.contiguous_from, |rows| rows.to_offset)));
+            // Records take precedence: a topic may not have built its rows for them yet, and doesn't
+            // export the replaced rows of records that are still in its log.
+            let rows_end = log.contiguous_from.min(to_offset);
+            stored.extend(located.into_iter().filter(|l| l.block.first_offset < rows_end));
+            below.push(Span { to_offset: rows_end, ..span(0) });
+            records.push(span(log.contiguous_from));
         }
         blocks::sort(&mut stored);
         let (chain, wanted) = (point.header().chain, blocks::wanted(records.clone()));

@@ -112,6 +112,21 @@ async fn a_chain_lacks_rows_until_the_archived_copy_is_complete() {
 }
 
 #[tokio::test]
+async fn rows_that_were_stored_late_hide_no_archived_record() {
+    let (_, archive, mut writer) = in_memory().await;
+    let mut cluster = trimmed_table();
+    cluster.write("t", vec![put("d", "1"), put("d", "2")]);
+    for is_incomplete in [true, false] {
+        cluster.set_incomplete("t", is_incomplete);
+        cluster.commit(&mut writer).await;
+    }
+    let tables = [(writer.point().log("t").unwrap(), 4)];
+    let blocks: Vec<LogBatches> = archive.rows(writer.point(), tables).try_collect().await.unwrap();
+    let rows = blocks.iter().flat_map(|block| &block.rows);
+    assert_eq!(rows.map(|row| row.offset).collect::<Vec<_>>(), [0, 1, 2, 3]);
+}
+
+#[tokio::test]
 async fn damaged_rows_are_found_and_never_restored() {
     let (objects, archive, mut writer) = in_memory().await;
     trimmed_table().commit(&mut writer).await;
