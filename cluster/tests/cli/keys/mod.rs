@@ -36,7 +36,7 @@ fn produce(cluster: &Cluster, rounds: u32, options: &str) {
 
 fn cursors(cluster: &Cluster, partitions: u32) -> Vec<Value> {
     let of =
-        |index| cluster.json(&["cursor", "list", &log_name("orders", index)])["cursors"][0].take();
+        |index| cluster.json(&["cursor", "list", &log_name("orders", index)])["cursors"][0].clone();
     (0..partitions).map(of).collect()
 }
 
