@@ -193,6 +193,12 @@ impl Topic {
         self.settings.compacts() && (!self.is_table() || lacks_deletion) && !self.is_copy()
     }
 
+    /// Whether its first log lacks the retention that its stored settings ask for, as after a restore.
+    pub fn is_retention_off(&self) -> bool {
+        let stored = Self { settings: stored_settings(&self.log), ..self.clone() };
+        self.log.retention.is_none() && Limits::until_compacted(&stored, &self.log).is_some()
+    }
+
     /// Whether a mirror or a restore writes the topic's logs.
     pub fn is_copy(&self) -> bool {
         !self.log.mirror.is_empty() || !self.log.copying.is_empty()

@@ -17,7 +17,7 @@ pub(crate) struct Upgrades(Mutex<HashSet<String>>);
 /// Begins an attempt if a topic that a client uses needs one. It acts as the gateway's principal,
 /// because the client has asked for no change.
 pub(super) fn consider(call: &Call, topic: &Topic) {
-    if !topic.awaits_policy() || topic.applying {
+    if !topic.awaits_policy() || topic.applying || topic.is_retention_off() {
         return;
     }
     let gateway = call.gateway.clone();
