@@ -25,8 +25,10 @@ const (
 const (
 	// How often producers and workers check whether their topic has grown.
 	topicRefresh = 5 * time.Second
-	// Calls in flight for one topic.
-	topicConcurrency = 32
+	// Calls in flight for one topic. There are many, so that those to a group that is down time out together.
+	topicConcurrency = 512
+	// How long a call waits for the newest definition of a topic, before it accepts an older one.
+	definitionTimeout = 2 * time.Second
 )
 
 // TopicInfo describes a topic. Any log is a topic of at least one partition.
@@ -153,15 +155,16 @@ func (c *Client) findTopicDespiteOutage(ctx context.Context, name string) (topic
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
-	firstHalf, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	quick, cancel := context.WithTimeout(ctx, min(definitionTimeout, time.Until(deadline)/2))
 	defer cancel()
-	found, err := c.findTopic(firstHalf, name, Linearizable)
-	if err != nil && (err.Retryable || err.cause != nil) {
-		if older, failure := c.findTopic(ctx, name, Eventual); failure == nil {
-			return older, nil
-		}
+	if found, err := c.findTopic(quick, name, Linearizable); err == nil || !err.Retryable && err.cause == nil {
+		return found, err
 	}
-	return found, err
+	if older, err := c.findTopic(ctx, name, Eventual); err == nil || err.Kind != ErrLogNotFound {
+		return older, err
+	}
+	// Only the leader can say that there is no such topic.
+	return c.findTopic(ctx, name, Linearizable)
 }
 
 // Calls grown whenever the topic has more partitions, until the context ends.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::{http::StatusCode, response::Response};
 use quorate_client::{
-    Error,
+    Client, Error,
     topic::{Change, Edit, Operation as Setting, Settings, Topic, TopicError, Topics},
 };
 use quorate_kit::views::topic::{self as view, Description};
@@ -59,8 +59,10 @@ fn interrupted(error: TopicError) -> Problem {
 
 /// A topic as `quorate topic describe --output json` shows it. Only the incarnations are text, as
 /// in the description of a log.
-async fn describe(topics: &Topics, topic: Topic) -> Response {
-    let mut document = Description::of(topics, topic).await.document();
+async fn describe(client: &Client, topic: Topic) -> Response {
+    // The partitions are asked twice. If a group is down, the answer must still come in time.
+    let topics = client.with_timeout(client.timeout() / 2).topics();
+    let mut document = Description::of(&topics, topic).await.document();
     for partition in document["partitions"].as_array_mut().into_iter().flatten() {
         if let Some(incarnation) = partition.pointer_mut("/log/incarnation") {
             *incarnation = incarnation.to_string().into();
@@ -79,7 +81,7 @@ async fn show(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem
     // A description must not continue an interrupted creation.
     let topics = client.topics().dry_run(true);
     let topic = topics.find_available(&call.log).await.map_err(problem)?;
-    Ok(describe(&topics, topic).await)
+    Ok(describe(client, topic).await)
 }
 
 /// What a producer or a worker needs. Unlike a description, it doesn't wait for other partitions.
@@ -176,7 +178,7 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
         Err(error) => return Err(interrupted(error)),
     };
     let topic = topics.find(name).await.map_err(interrupted)?;
-    let mut answer = describe(&topics, topic).await;
+    let mut answer = describe(client, topic).await;
     *answer.status_mut() = status;
     Ok(answer)
 }
@@ -188,7 +190,7 @@ async fn patch(Input { client, call, upload, .. }: Input<'_>) -> Result<Response
     wanted.apply(&topics.clone().dry_run(true), &call.log).await.map_err(problem)?;
     wanted.apply(&topics, &call.log).await.map_err(interrupted)?;
     let topic = topics.find(&call.log).await.map_err(interrupted)?;
-    Ok(describe(&topics, topic).await)
+    Ok(describe(client, topic).await)
 }
 
 async fn delete(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
