@@ -203,7 +203,7 @@ async fn a_mistyped_parameter_is_refused() {
         ("/readyz?max_lag=2s&local=1", "unknown parameter \"local\"; this path has only max_lag\n"),
         ("/leader?locale=1", "unknown parameter \"locale\"; this path has only local\n"),
         ("/leader?local=1&local=0", "local is given 2 times; give it once\n"),
-        ("/readyz?max_lag=2m", "max_lag must be a time such as 500ms or 2s\n"),
+        ("/readyz?max_lag=2M", "max_lag must be a time such as 500ms or 2s\n"),
     ];
     for (path, why) in table {
         assert_eq!(server.get(path).await, (400, why.into()), "{path}");
