@@ -78,7 +78,9 @@ it is then sent in full batches.
 
 Old rows. With --unchanged-since, the last record of each key in a file is written, unless the key \
 was set or deleted at that offset or later. Skipped keys are listed. If records from that offset on \
-were trimmed, keys without a row are skipped too. It needs permission to read, and can be repeated.
+were trimmed, keys without a row are skipped too. It needs permission to read, and can be repeated. \
+In a topic, a different change of the key in another partition counts too, from that partition's \
+offset in --topic-offsets on, or else from 0.
 
 Offline. With --outbox, the input is first synced to a local folder, and then delivered exactly \
 once and in order, after whatever earlier runs have left there. If nothing is delivered for \
@@ -123,6 +125,9 @@ pub struct AppendArgs {
     /// With --unchanged-since: fail unless the table has this incarnation
     #[arg(long, value_name = "NUMBER", requires = "unchanged_since")]
     pub if_incarnation: Option<u64>,
+    /// With --unchanged-since: that offset for each partition of the table's topic, in order
+    #[arg(long, value_name = "OFFSETS", value_delimiter = ',', requires = "unchanged_since")]
+    pub topic_offsets: Vec<u64>,
     /// Append with this writer epoch, which quorate fence printed
     #[arg(long, value_name = "EPOCH")]
     pub writer_epoch: Option<u64>,

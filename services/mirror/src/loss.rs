@@ -192,8 +192,9 @@ impl Mirror {
             return Ok(None);
         }
         let all = old.list().await?.logs;
-        let (logs, deletions) = compare(&all, forks(new).await?, forks(old).await?);
-        let topics = LostTopic::all(&logs, &all, &new.list().await?.logs);
+        let promotion = forks(new).await?;
+        let (logs, deletions) = compare(&all, promotion.clone(), forks(old).await?);
+        let topics = LostTopic::all(&logs, &all, &new.list().await?.logs, &promotion);
         let partial_topics = patterns::all_divided(&old.rows[0].patterns, all.values());
         // After another caller's rejoin, the logs may have been overwritten before they were listed.
         let still = waits(&Site::read(&new.client, &self.name, true).await?);

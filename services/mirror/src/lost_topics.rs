@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_client::LogInfo;
+use quorate_client::{LogInfo, copy::Fork};
 use quorate_proto::{
     patterns::Incomplete,
     topics::{self, Mark},
@@ -21,6 +21,8 @@ pub struct LostTopic {
     pub promoted_partitions: Option<u32>,
     /// The partitions that the promoted site should have, but never got.
     pub uncopied: Vec<u32>,
+    /// For each partition, the offset at which the promoted site's own records begin.
+    pub promoted_offsets: Vec<u64>,
 }
 
 impl LostTopic {
@@ -29,7 +31,13 @@ impl LostTopic {
         lost: &[LostLog],
         old: &BTreeMap<String, LogInfo>,
         promoted: &BTreeMap<String, LogInfo>,
+        forks: &[Fork],
     ) -> Vec<Self> {
+        let continued = forks.iter().filter(|fork| {
+            promoted.get(&fork.log).is_some_and(|log| log.incarnation == fork.promoted_incarnation)
+        });
+        let offsets: BTreeMap<String, u64> =
+            continued.map(|fork| (fork.log.clone(), fork.next_offset)).collect();
         let logs = lost.iter().filter_map(|lost| old.get(&lost.name));
         let names: BTreeSet<&str> =
             logs.map(|log| Mark::of(log).map_or(log.name.as_str(), |mark| mark.topic)).collect();
@@ -45,14 +53,18 @@ impl LostTopic {
             let is_linked = |index: &u32| old.contains_key(&topics::log_name(name, *index));
             let marks = promoted.values().filter_map(Mark::of).filter(|mark| mark.topic == name);
             let without_first = || marks.map(|mark| mark.index + 1).max();
+            let partitions = topics::partition_count(first)?;
+            let offset =
+                |index: u32| offsets.get(&topics::log_name(name, index)).copied().unwrap_or(0);
             Some(Self {
                 name: name.to_owned(),
-                partitions: topics::partition_count(first)?,
+                partitions,
                 settings: settings.collect(),
                 promoted_partitions: promoted
                     .get(name)
                     .map_or_else(without_first, topics::partition_count),
                 uncopied: missing.copied().filter(is_linked).collect(),
+                promoted_offsets: (0..partitions).map(offset).collect(),
             })
         };
         names.into_iter().filter_map(topic).collect()

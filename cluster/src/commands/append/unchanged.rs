@@ -2,14 +2,21 @@
 //!
 //! Only the last record of each key is written. A run therefore never leaves an intermediate value,
 //! and a repeated run skips the keys that the first one has written.
+//!
+//! In a topic, a key may have changed in any partition. A change in another partition is no conflict
+//! if it equals the input's: a put or a deletion goes to all partitions that have the key, so it is
+//! in several saved files, and each of them has to be written.
 
-use std::collections::HashMap;
+use std::{
+    collections::{HashMap, HashSet},
+    hash::{DefaultHasher, Hash, Hasher},
+};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
 use quorate_client::{
-    AppendOptions, BatchBuilder, Consistency, ErrorKind, Record, RecordDetails, copy::read_batch,
-    table::MAX_KEY_CONDITIONS,
+    AppendOptions, BatchBuilder, Consistency, ErrorKind, LogInfo, Record, RecordDetails,
+    copy::read_batch, table::MAX_KEY_CONDITIONS, topic::TopicError,
 };
 use quorate_kit::{
     exit::{Failure, interrupt},
@@ -19,7 +26,7 @@ use quorate_kit::{
     },
     output::{records::escaped, units},
 };
-use quorate_proto::v1::StoredBatch;
+use quorate_proto::{topics::Mark, v1::StoredBatch};
 use serde_json::json;
 use tokio::task::{block_in_place, yield_now};
 
@@ -40,17 +47,33 @@ struct Change {
 /// What is known about a key of the input.
 struct Key {
     last_number: u64,
+    /// The [`digest`] of its last record.
+    digest: u64,
     has_changed: bool,
+}
+
+/// Another partition of the table's topic.
+struct Sibling {
+    log: LogInfo,
+    /// Its records from this offset on are newer than the input.
+    since: u64,
+}
+
+/// Identifies what a record does to its key.
+fn digest(value: &[u8], deleted: bool) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (value, deleted).hash(&mut hasher);
+    hasher.finish()
 }
 
 struct Merge<'a> {
     run: &'a Run<'a>,
     incarnation: u64,
     since: u64,
-    /// The table's records from `since` to this offset are reflected in `keys`.
-    checked_until: u64,
-    /// Some of those records were trimmed, so any key without a row may have been deleted.
-    has_gap: bool,
+    /// By a log's name and incarnation, the offset up to which its changes are reflected in `keys`.
+    checked_until: HashMap<(String, u64), u64>,
+    /// The logs that have trimmed some changes, so that any key without a row may have been deleted.
+    trimmed: HashSet<String>,
     keys: HashMap<Bytes, Key>,
     written: u64,
     skipped: Vec<String>,
@@ -76,8 +99,8 @@ impl Run<'_> {
             run: self,
             incarnation: log.incarnation,
             since,
-            checked_until: since,
-            has_gap: false,
+            checked_until: HashMap::new(),
+            trimmed: HashSet::new(),
             keys: HashMap::new(),
             written: 0,
             skipped: Vec::new(),
@@ -109,7 +132,9 @@ impl Merge<'_> {
             for change in changes {
                 // A slice would keep its whole batch in memory.
                 let key = Bytes::copy_from_slice(&change.key);
-                self.keys.insert(key, Key { last_number: change.number, has_changed: false });
+                let digest = digest(&change.record.value, change.details.deleted);
+                self.keys
+                    .insert(key, Key { last_number: change.number, digest, has_changed: false });
             }
             // This lets Ctrl-C end the pass.
             yield_now().await;
@@ -156,7 +181,7 @@ impl Merge<'_> {
         // One call for all keys could exceed the size of a message.
         let rows = try_join_all(changes.iter().map(|c| table.get(c.key.clone(), &newest))).await?;
         // The rows are read first, so that the log explains each one that is missing.
-        self.find_changed_keys().await?;
+        self.find_changed_keys(&changes).await?;
         let mut write = table.write().options(AppendOptions {
             incarnation: Some(self.incarnation),
             writer_epoch: self.run.args.writer_epoch,
@@ -166,7 +191,7 @@ impl Merge<'_> {
         let mut sent = Vec::new();
         for (change, found) in changes.into_iter().zip(rows) {
             let offset = found.row.map(|row| row.offset);
-            let may_be_newer = offset.map_or(self.has_gap, |offset| offset >= self.since);
+            let may_be_newer = offset.map_or(self.has_gap(), |offset| offset >= self.since);
             if may_be_newer || self.keys[&change.key].has_changed {
                 self.skipped.push(escaped(&change.key));
                 continue;
@@ -185,34 +210,102 @@ impl Merge<'_> {
         Ok(Vec::new())
     }
 
-    /// Reads the table's new records, because its rows don't show deletions.
-    async fn find_changed_keys(&mut self) -> Result<(), Failure> {
-        let client = &self.run.client;
+    /// Brings `keys` up to date for these changes, from all partitions.
+    async fn find_changed_keys(&mut self, changes: &[Change]) -> Result<(), Failure> {
+        let run = self.run;
         let newest = Consistency::linearizable();
-        let (log, _) = client.describe_log(&self.run.args.log, &newest).await?;
-        self.has_gap |= log.start_offset > self.checked_until;
-        let from = self.checked_until.max(log.start_offset);
+        let (mut own, _) = run.client.describe_log(&run.args.log, &newest).await?;
+        // The read must fail if the table was created again.
+        own.incarnation = self.incarnation;
+        self.read_changes(&own, self.since).await?;
+        for Sibling { log, since } in self.siblings(&own).await? {
+            self.read_changes(&log, since).await?;
+            if log.table.is_none() || !self.trimmed.contains(&log.name) {
+                continue;
+            }
+            let table = run.client.table(&log.name);
+            let found =
+                try_join_all(changes.iter().map(|c| table.get(c.key.clone(), &newest))).await?;
+            for row in found.into_iter().filter_map(|found| found.row) {
+                if let Some(key) = self.keys.get_mut(&row.key) {
+                    key.has_changed |=
+                        row.offset >= since && key.digest != digest(&row.value, false);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The other partitions that exist. Fails if one of them can't be asked.
+    async fn siblings(&self, own: &LogInfo) -> Result<Vec<Sibling>, Failure> {
+        let topics = self.run.client.topics();
+        let name = Mark::of(own).map_or(own.name.as_str(), |mark| mark.topic);
+        let mut siblings = Vec::new();
+        let Some(topic) = topics.lookup(name).await? else { return Ok(siblings) };
+        for partition in topics.partitions(&topic).await {
+            match partition.log {
+                Ok(log) if log.name == own.name => {}
+                Ok(log) => {
+                    let given = self.run.args.topic_offsets.get(partition.index as usize).copied();
+                    // A partition that ends before its offset was created again.
+                    let since = given.filter(|since| *since <= log.next_offset).unwrap_or(0);
+                    siblings.push(Sibling { log, since });
+                }
+                Err(TopicError::Lost { .. } | TopicError::Blocked(_) | TopicError::NotReady(_)) => {
+                }
+                Err(error) => {
+                    let place = format!("partition {} may have newer changes", partition.index);
+                    return Err(Failure::from(error).at(place));
+                }
+            }
+        }
+        Ok(siblings)
+    }
+
+    /// Reads a log's new records, because its rows don't show deletions.
+    async fn read_changes(&mut self, log: &LogInfo, since: u64) -> Result<(), Failure> {
+        let run = self.run;
+        let is_own = log.name == run.args.log;
+        let id = (log.name.clone(), log.incarnation);
+        let checked_until = self.checked_until.get(&id).copied().unwrap_or(since);
+        if log.start_offset > checked_until {
+            self.trimmed.insert(log.name.clone());
+        }
+        let from = checked_until.max(log.start_offset);
         if from < log.next_offset {
-            let read = client.read(&log.name).from_offset(from).to_offset(log.next_offset);
-            let mut reader = read.incarnation(self.incarnation).consistency(newest).open().await?;
+            let newest = Consistency::linearizable();
+            let read = run.client.read(&log.name).from_offset(from).to_offset(log.next_offset);
+            let mut reader = read.incarnation(log.incarnation).consistency(newest).open().await?;
             while let Some(batch) = reader.next_batch().await? {
-                for read in batch.records() {
-                    if let Some(key) = read?.record.key.and_then(|key| self.keys.get_mut(&key)) {
-                        key.has_changed = true;
+                for read in batch.detailed_records() {
+                    let (read, details) = read?;
+                    let record = read.record;
+                    if let Some(key) = record.key.and_then(|key| self.keys.get_mut(&key)) {
+                        key.has_changed |=
+                            is_own || key.digest != digest(&record.value, details.deleted);
                     }
                 }
             }
         }
-        self.checked_until = log.next_offset;
+        self.checked_until.insert(id, log.next_offset);
         Ok(())
+    }
+
+    fn has_gap(&self) -> bool {
+        !self.trimmed.is_empty()
     }
 
     fn text(&self) -> String {
         let written = units::grouped(self.written);
         let mut text = format!("keys written to {}: {written}\n", self.run.args.log);
         if !self.skipped.is_empty() {
-            let gap = if self.has_gap { ", or trimmed records may have deleted them" } else { "" };
-            text += &format!("skipped, because they changed from offset {} on{gap}:\n", self.since);
+            let gap =
+                if self.has_gap() { ", or trimmed records may have deleted them" } else { "" };
+            let others = if self.checked_until.len() > 1 { " or in another partition" } else { "" };
+            text += &format!(
+                "skipped, because they changed from offset {} on{others}{gap}:\n",
+                self.since
+            );
             text.extend(self.skipped.iter().map(|key| format!("  \"{key}\"\n")));
         }
         text

@@ -61,11 +61,13 @@ pub(super) fn settings(settings: &Settings) -> Vec<String> {
 /// What is unusual about a topic.
 fn notes(summary: &Summary<'_>) -> Vec<String> {
     let missing = u64::from(summary.missing_partitions);
+    let differing = &summary.logs_with_other_limits;
     let notes = [
         summary.rows.map(|rows| format!("table of {}", counted(rows, "row"))),
         summary.copy.then(|| "read-only copy".to_owned()),
         (summary.state != "ready").then(|| format!("{} has not finished", summary.state)),
         (missing > 0).then(|| format!("{} missing", counted(missing, "partition"))),
+        (!differing.is_empty()).then(|| format!("other limits in {}", some_of(differing.iter()))),
     ];
     notes.into_iter().flatten().collect()
 }
@@ -113,6 +115,16 @@ pub(super) fn description(described: &Description, color: bool) -> String {
         settings(&described.topic.settings_in_effect()).into_iter().map(|line| ("setting", line)),
     );
     facts.extend(notes(&summary).into_iter().map(|note| ("note", note)));
+    let logs = described.partitions.iter().flat_map(|partition| &partition.log);
+    let unlimited: Vec<&String> =
+        logs.filter(|log| log.retention.is_none()).map(|log| &log.name).collect();
+    if !summary.logs_with_other_limits.is_empty() {
+        if !unlimited.is_empty() {
+            facts.push(("note", format!("retention is off in {}", some_of(unlimited.iter()))));
+        }
+        let advice = "the settings are those of partition 0; set one again to apply it to all";
+        facts.push(("note", advice.to_owned()));
+    }
     let facts = facts.iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
     let mut sections: Vec<String> = vec![facts, partitions(described).render(color)];
     if !described.lag.groups.is_empty() {

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{add_partitions, fill, has, is_filled, is_whole, words};
 use crate::{
-    advice::command_in,
+    advice::{command_in, listed_commands},
     cluster::{Cluster, Guard},
     restore::survivors::salvage,
     sites::{Site, block_on},
@@ -82,8 +82,12 @@ fn a_topic_is_restored_under_another_name_or_where_it_has_lost_partitions() {
     delete(&site, "t/2");
     fill(&site, "t/2");
     delete(&site, "t/1");
-    has(&site.fails(&words(&by_name), 1), "already has t/2;");
+    let refusal = site.fails(&words(&by_name), 1);
+    has(&refusal, "its lost partitions: t/2;");
+    assert!(site.paste_ok(command_in(&refusal, "quorate read", "`")).contains("t/2"));
     has(&site.ok(&words(&restore(&site, "--logs t/1"))), "topic t lacks partition 2");
+    site.paste_ok(&format!("{} --yes", command_in(&refusal, "quorate log delete", "`")));
+    site.ok(&words(&by_name));
 }
 
 #[test]
@@ -120,4 +124,20 @@ fn a_survivor_supplies_all_partitions() {
     let done = new.json(&words(&format!("restore --yes --force --logs t --survivors {profile}")));
     assert_eq!(done["result"]["logs"], 3, "{done}");
     assert!(is_whole(&new, "t", 3));
+}
+
+#[test]
+fn a_restored_partition_is_shown_without_retention_until_the_printed_command_has_run() {
+    let site = Site::with_groups(1);
+    site.ok(&words("topic create t --partitions 2 --max-age 14d --max-bytes 1GiB"));
+    fill(&site, "t/1");
+    archive(&site, "t");
+    delete(&site, "t/1");
+    let restored = site.ok(&words(&restore(&site, "--logs t")));
+    let describe = words("topic describe t");
+    has(&site.ok(&describe), "retention is off in t/1");
+    assert_eq!(site.json(&describe)["logs_with_other_limits"], json!(["t/1"]));
+    let pasted = site.paste(&listed_commands(&restored));
+    assert!(!String::from_utf8_lossy(&pasted.stderr).contains("no unit"), "{pasted:?}");
+    assert!(!site.ok(&describe).contains("note"), "{pasted:?}");
 }

@@ -109,3 +109,49 @@ fn the_commands_of_a_rejoin_bring_back_new_topics_and_new_partitions() {
         });
     }
 }
+
+#[test]
+fn the_commands_of_a_rejoin_keep_newer_changes_in_any_partition() {
+    let (eu, us) = Site::pair();
+    let put = |site: &Site, row: &str, partition: u32| {
+        site.ok(&words(&format!("put t {row} --partition {partition}")));
+    };
+    eu.ok(&words("topic create t --partitions 2 --table"));
+    put(&eu, "moved early", 0);
+    put(&eu, "twice early", 0);
+    put(&eu, "twice early", 1);
+    let mut runner = us.mirror("dr", &eu, "t");
+    runner.stop();
+    eu.ok(&words("delete-key t twice"));
+    put(&eu, "regrown early", 0);
+    eu.ok(&words("topic grow t --partitions 3"));
+    for row in ["moved lost", "set lost", "deleted lost", "beyond lost"] {
+        put(&eu, row, 1);
+    }
+    put(&eu, "grown lost", 2);
+    put(&eu, "regrown lost", 2);
+    us.ok(&words("mirror promote dr --force"));
+    for row in ["set new", "deleted new", "grown new"] {
+        put(&us, row, 0);
+    }
+    us.ok(&words("delete-key t deleted"));
+    us.ok(&words("topic grow t --partitions 4"));
+    put(&us, "beyond new", 3);
+
+    let rejoin = format!("rejoin --save-lost {}", us.path("lost").display());
+    let commands = listed_commands(&us.ok(&line(&rejoin, &eu)));
+    for _ in 0..2 {
+        let printed = us.paste_ok(&commands);
+        for key in ["set", "grown", "beyond"] {
+            assert_eq!(us.ok(&["get", "t", key]).trim(), "new", "{key}");
+            has(&printed, &format!("{key:?}"));
+        }
+        for key in ["moved", "regrown"] {
+            assert_eq!(us.ok(&["get", "t", key]).trim(), "lost", "{key}");
+        }
+        for key in ["deleted", "twice"] {
+            let found = us.quorate(&["get", "t", key]);
+            has(&String::from_utf8_lossy(&found.stderr), "no row");
+        }
+    }
+}

@@ -11,7 +11,7 @@ pub(super) fn retention(log: &str, retention: &Retention) -> Option<String> {
     let flag = |set: bool, name: &str| set.then(|| name.to_owned());
     let options = [
         retention.max_age_ms.map(|ms| format!("--max-age={}", duration(ms))),
-        retention.max_bytes.map(|n| format!("--max-bytes={n}")),
+        retention.max_bytes.map(|n| format!("--max-bytes={n}B")),
         retention.max_records.map(|n| format!("--max-records={n}")),
         flag(retention.on_full() == OnFull::RefuseAppends, "--refuse-when-full"),
         retention.delete_idle_ms.map(|ms| format!("--delete-idle={}", duration(ms))),
@@ -26,8 +26,8 @@ pub(super) fn access(principal: &Principal) -> Option<String> {
     let rules = rules.map(|rule| format!("--allow={}:{}", rule.actions.join(","), rule.logs));
     let limits = [
         principal.appends_per_s.map(|n| format!("--appends-per-s={n}")),
-        principal.bytes_per_s.map(|n| format!("--bytes-per-s={n}")),
-        principal.stored_bytes.map(|n| format!("--stored-bytes={n}")),
+        principal.bytes_per_s.map(|n| format!("--bytes-per-s={n}B")),
+        principal.stored_bytes.map(|n| format!("--stored-bytes={n}B")),
     ];
     command("access add", &principal.name, rules.chain(limits.into_iter().flatten()).collect())
 }
@@ -77,7 +77,7 @@ mod tests {
         assert_eq!(access(&nobody), None);
         assert_eq!(
             access(&Principal { rules: vec![rule], bytes_per_s: Some(9), ..nobody }).unwrap(),
-            "quorate access add billing '--allow=append,read:orders/*' --bytes-per-s=9"
+            "quorate access add billing '--allow=append,read:orders/*' --bytes-per-s=9B"
         );
     }
 }

@@ -165,6 +165,7 @@ impl Plan {
         topics::cancel_deletions(&mut logs);
         let all = topics::incomplete(&logs, &target.logs, &mut Vec::new());
         let gaps = explain(&all, args, archived.as_ref()).await;
+        topics::check_not_displaced(&logs, &target.logs)?;
         topics::skip_surviving(&mut logs, &target.logs, &label, &mut notes)?;
         // The target may have everything but a partition that this round lacks too.
         names::compare(&mut logs, &target.logs, &label, &mut notes).map_err(|failure| {

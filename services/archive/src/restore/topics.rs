@@ -40,6 +40,36 @@ pub(super) fn cancel_deletions(logs: &mut [Log]) {
     }
 }
 
+/// Refuses if an ordinary log has taken the name of a partition of a topic that the target still has.
+pub(super) fn check_not_displaced(
+    logs: &[Log],
+    existing: &BTreeMap<String, LogInfo>,
+) -> Result<(), Failure> {
+    let living: BTreeSet<(&str, &str)> =
+        existing.values().filter_map(|log| Some((topic_of(log), id_of(log)?))).collect();
+    let mut foreign: Vec<&String> = Vec::new();
+    for log in logs {
+        let Some(other) = existing.get(&log.name) else { continue };
+        let place = Mark::of(&log.info).and(topics::split_name(&log.name));
+        let topic = place.map_or(log.name.as_str(), |(topic, _)| topic);
+        let is_living = id_of(&log.info).is_some_and(|id| living.contains(&(topic, id)));
+        if is_living && id_of(other).is_none() && other.copying.is_empty() {
+            foreign.push(&log.name);
+        }
+    }
+    let Some(first) = foreign.first() else { return Ok(()) };
+    let name = shell::operand(first);
+    Err(Failure::refused(format!(
+        "logs that don't belong to the topic have the names of its lost partitions: {}; nothing was written",
+        names::some_of(&foreign)
+    ))
+    .advise(format!(
+        "for each, stop its writers, save what `quorate read --format json {name}` prints (and a \
+         table's rows), and run `quorate log delete {name}`; then repeat this command. To delete \
+         nothing, restore the whole topic under another name with --prefix"
+    )))
+}
+
 /// Of a topic that has lost partitions in the target, leaves out those that the target still has.
 pub(super) fn skip_surviving(
     logs: &mut Vec<Log>,

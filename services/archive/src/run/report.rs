@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate_client::{Error, ErrorKind};
+use quorate_kit::exit::Failure;
 use quorate_proto::copy::v1::ArchiveReport;
 
 use super::{
@@ -137,8 +139,20 @@ impl<'a> Reporter<'a> {
         };
         let sent = client.report_archive(name, Some(report)).await;
         self.last = (sent.is_ok() && now.elapsed() < SLOW).then_some((now, standing));
-        self.trouble.check(sent.map_err(Problem::from))
+        self.trouble.check(sent.map_err(explained))
     }
+}
+
+/// Adds the missing rule to a refusal, which names no log.
+fn explained(error: Error) -> Problem {
+    if error.kind() != ErrorKind::NotAllowed {
+        return error.into();
+    }
+    Problem::from(Failure::refused(format!(
+        "{}. Archiving continues, but no alarm will show if it stops. Alarms belong to the whole \
+         cluster, so an administrator must give this principal --allow 'configure:*'",
+        error.message()
+    )))
 }
 
 #[cfg(test)]

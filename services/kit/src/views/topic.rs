@@ -6,6 +6,7 @@ use quorate_client::{
     LogInfo,
     topic::{GroupLag, Lag, Listed, Listing, Partition, Topic, TopicError, Topics},
 };
+use quorate_proto::v1::TableLimits;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -32,6 +33,9 @@ pub struct Summary<'a> {
     pub bytes: u64,
     /// The groups that have partitions.
     pub spread: Vec<Share>,
+    /// The logs whose retention or table limits are not the topic's, as after their restore.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub logs_with_other_limits: Vec<String>,
 }
 
 /// How many of a topic's partitions one group has.
@@ -52,8 +56,15 @@ impl<'a> Summary<'a> {
             *spread.entry(log.group).or_default() += 1;
         }
         let tables = logs.iter().filter_map(|log| log.table.as_ref());
+        let limits = |log: &LogInfo| {
+            let table = log.table.map(|table| table.limits.unwrap_or_default());
+            // The cleanup includes an offset, which differs among partitions.
+            (log.retention, table.map(|table| TableLimits { cleanup: None, ..table }))
+        };
+        let differing = logs.iter().filter(|log| limits(log) != limits(&topic.log));
         Self {
             name: topic.name(),
+            logs_with_other_limits: differing.map(|log| log.name.clone()).collect(),
             partition_count: topic.partitions,
             missing_partitions: topic.partitions.saturating_sub(logs.len() as u32),
             state: match topic {

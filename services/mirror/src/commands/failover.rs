@@ -1,6 +1,6 @@
 //! `quorate mirror promote` and `rejoin`.
 
-use std::path::Path;
+use std::{cmp::Reverse, path::Path};
 
 use quorate_client::LogInfo;
 use quorate_kit::{
@@ -10,7 +10,7 @@ use quorate_kit::{
     sdk, shell,
     target::Target,
 };
-use quorate_proto::patterns::Incomplete;
+use quorate_proto::{patterns::Incomplete, topics::split_name};
 use serde_json::{Value, json};
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
     sites::Sites,
     time, topics,
 };
-use crate::{Loss, LostLog, Preview, topics::name_topics};
+use crate::{Loss, LostLog, LostTopic, Preview, topics::name_topics};
 
 /// A longer list would delay the promotion, and hide the age.
 const SHOWN_LOGS: usize = 50;
@@ -136,7 +136,10 @@ pub fn loss_document(loss: &Loss, dir: Option<&Path>) -> Value {
         })
     });
     let topics = loss.topics.iter().map(|topic| {
-        json!({ "topic": topic.name, "partitions": topic.partitions, "settings": topic.settings })
+        json!({
+            "topic": topic.name, "partitions": topic.partitions, "settings": topic.settings,
+            "promoted_offsets": topic.promoted_offsets,
+        })
     });
     json!({
         "lost_records": loss.records(), "lost": logs.collect::<Vec<_>>(),
@@ -147,11 +150,12 @@ pub fn loss_document(loss: &Loss, dir: Option<&Path>) -> Value {
 
 /// The commands that append a saved file at the new source, each on a new line. They don't create
 /// a partition, which would be an ordinary log then.
-fn append_commands(log: &LostLog, is_partition: bool, file: &Path) -> String {
+fn append_commands(log: &LostLog, topic: Option<&LostTopic>, file: &Path) -> String {
+    let is_partition = topic.is_some();
     let name = shell::word(&log.name);
     let mut text = String::new();
     let since = log.offsets.start;
-    let options = match log.promoted_incarnation {
+    let mut options = match log.promoted_incarnation {
         _ if !log.table && is_partition => String::new(),
         _ if !log.table => "--create ".to_owned(),
         Some(incarnation) => format!("--unchanged-since {since} --if-incarnation {incarnation} "),
@@ -161,6 +165,10 @@ fn append_commands(log: &LostLog, is_partition: bool, file: &Path) -> String {
             "--unchanged-since 0 ".to_owned()
         }
     };
+    if let Some(topic) = topic.filter(|topic| log.table && topic.partitions > 1) {
+        let offsets: Vec<String> = topic.promoted_offsets.iter().map(u64::to_string).collect();
+        options += &format!("--topic-offsets {} ", offsets.join(","));
+    }
     text + &format!("\n    quorate append {options}--format json -- {name} {}", shell::path(file))
 }
 
@@ -178,7 +186,15 @@ fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> Str
             );
         }
     }
-    for log in &loss.logs {
+    let topic_of = |log: &LostLog| loss.topics.iter().find(|topic| topic.has(&log.name));
+    // The first command that writes a key wins, and growth moves keys to the later partitions.
+    let mut logs: Vec<&LostLog> = loss.logs.iter().collect();
+    logs.sort_by_cached_key(|log| {
+        let place = split_name(&log.name).filter(|_| log.table && topic_of(log).is_some());
+        let (name, index) = place.unwrap_or((log.name.as_str(), 0));
+        (name.to_owned(), Reverse(index))
+    });
+    for log in logs {
         text += &match log.offsets.clone().next_back() {
             Some(last) => format!("  {}: offsets {} to {last}", log.name, log.offsets.start),
             None => format!("  {}: an empty log", log.name),
@@ -189,8 +205,7 @@ fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> Str
                 &format!(" (those before {} were trimmed, and {fate} be saved)", log.start_offset);
         }
         if let Some(file) = saved_file(log, dir) {
-            let is_partition = loss.topics.iter().any(|topic| topic.has(&log.name));
-            let commands = append_commands(log, is_partition, Path::new(&file));
+            let commands = append_commands(log, topic_of(log), Path::new(&file));
             text += "; saved for";
             text += &at_new_source(commands);
         }
