@@ -61,6 +61,8 @@ pub struct KeyChange {
     pub key: Bytes,
     /// The write deletes the key.
     pub deletes: bool,
+    /// The write gives the row a time to live of its own.
+    pub expires: bool,
     /// Its condition on the row.
     pub expect: Option<Expect>,
     /// The incarnation that it requires of the partition.
@@ -69,7 +71,43 @@ pub struct KeyChange {
     pub needs_one_log: bool,
 }
 
+/// The result of [`Topics::logs_for`].
+#[derive(Clone, Debug)]
+pub struct KeyLogs {
+    /// The logs to which the change is written, in order. There is at least one.
+    pub logs: Vec<String>,
+    /// The partitions that could not be searched. They may keep older rows of the key.
+    pub unanswered: Vec<u32>,
+}
+
+impl KeyLogs {
+    /// One log, which needed no search.
+    #[must_use]
+    pub fn only(log: String) -> Self {
+        Self { logs: vec![log], unanswered: Vec::new() }
+    }
+}
+
 impl KeyChange {
+    /// Explains why a search that has failed prevents this change.
+    fn refusal(&self, topic: &Topic, error: Error) -> TopicError {
+        let mut parts = vec![error.message().to_owned()];
+        if self.expires {
+            parts.push(
+                "nothing was written, because an older row could come back when this one expires \
+                 (to accept that, name the partition)"
+                    .to_owned(),
+            );
+        }
+        if error.kind() == ErrorKind::NotAllowed {
+            let name = topic.name();
+            parts.push(format!(
+                "all partitions are searched, and the rule for that is read:{name}/#"
+            ));
+        }
+        error.with_message(parts.join("; ")).into()
+    }
+
     fn is_conditional(&self) -> bool {
         self.expect.is_some() || self.incarnation.is_some()
     }
@@ -253,13 +291,9 @@ impl Topics {
     /// an interrupted deletion uncovers no older value.
     ///
     /// # Errors
-    /// A deletion or a condition needs the answers of all partitions. A condition is
+    /// A deletion, an expiry or a condition needs the answers of all partitions. A condition is
     /// [`TopicError::Blocked`] if the key is in several, because no write is atomic across them.
-    pub fn logs_for<'a>(
-        &'a self,
-        name: &'a str,
-        change: &'a KeyChange,
-    ) -> Pending<'a, Vec<String>> {
+    pub fn logs_for<'a>(&'a self, name: &'a str, change: &'a KeyChange) -> Pending<'a, KeyLogs> {
         Box::pin(async move {
             let levels = [Consistency::eventual(), Consistency::linearizable()];
             for level in &levels[usize::from(change.needs_proof())..] {
@@ -271,20 +305,14 @@ impl Topics {
                     // Only a plain table is taken from a replica that may lag.
                     _ if level.level() == Level::Eventual => {}
                     Err(error) => return Err(error),
-                    Ok(Some(topic)) => {
-                        let indexes = self.route(&topic, change).await?;
-                        return Ok(indexes
-                            .into_iter()
-                            .map(|index| topic.log_name(index))
-                            .collect());
-                    }
+                    Ok(Some(topic)) => return self.route(&topic, change).await,
                 }
             }
-            Ok(vec![name.to_owned()])
+            Ok(KeyLogs::only(name.to_owned()))
         })
     }
 
-    fn route<'a>(&'a self, topic: &'a Topic, change: &'a KeyChange) -> Pending<'a, Vec<u32>> {
+    fn route<'a>(&'a self, topic: &'a Topic, change: &'a KeyChange) -> Pending<'a, KeyLogs> {
         Box::pin(async move {
             if change.needs_one_log {
                 return Err(TopicError::Blocked(format!(
@@ -294,21 +322,23 @@ impl Topics {
                     topic.partitions
                 )));
             }
-            let needs_proof = change.needs_proof();
+            let needs_proof = change.needs_proof() || change.expires;
             let keys = std::slice::from_ref(&change.key);
             let usual = topic.partition_for(&change.key);
             let search = match self.search(topic, keys, &Consistency::linearizable()).await {
                 Err(error) if error.is_not_allowed() && !needs_proof => {
-                    return self.partition(topic, usual).await.map(|_| vec![usual]);
+                    let logs = vec![self.partition(topic, usual).await?.name];
+                    return Ok(KeyLogs { logs, unanswered: (0..topic.partitions).collect() });
                 }
+                Err(TopicError::Cluster(error)) => return Err(change.refusal(topic, error)),
                 search => search?,
             };
             if needs_proof {
-                search.check_complete()?;
+                search.check_complete().map_err(|error| change.refusal(topic, error))?;
             }
             let holders: Vec<u32> =
                 search.rows_of(&change.key).iter().rev().map(|held| held.partition.index).collect();
-            match holders[..] {
+            let indexes = match holders[..] {
                 [] => self.partition(topic, usual).await.map(|_| vec![usual]),
                 // This partition refuses the write.
                 [.., newest] if change.expect == Some(Expect::Absent) => Ok(vec![newest]),
@@ -318,7 +348,11 @@ impl Topics {
                     topic.name()
                 ))),
                 _ => Ok(holders),
-            }
+            }?;
+            Ok(KeyLogs {
+                logs: indexes.into_iter().map(|index| topic.log_name(index)).collect(),
+                unanswered: search.unanswered.iter().map(|left| left.index).collect(),
+            })
         })
     }
 }

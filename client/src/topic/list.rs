@@ -2,10 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::topics::{Mark, is_internal};
+use quorate_proto::topics::{self, Mark};
 
 use super::{Pending, Topic, Topics};
 use crate::{AvailableLogs, Consistency, LogInfo};
+
+/// Whether lists for people leave out this log, because it is a lock or is for Quorate's own use.
+#[must_use]
+pub fn is_internal(log: &str) -> bool {
+    topics::is_internal(log) || log.starts_with("_locks/")
+}
 
 /// A topic in a [`Listing`].
 #[derive(Clone, Debug)]

@@ -186,8 +186,8 @@ Examples:
 Keys map to partitions as in Kafka's Java client, and each key's records stay in order. Records \
 without a key go to each partition in turn. The input is read as by quorate append.
 
-A run that fails or is interrupted can't be resumed. It reports how many records at the start of \
-the input are complete; some partitions may also have later ones.";
+A run that fails or is interrupted prints a value for --resume-from. With that and the same input, \
+the next run sends only what was not acknowledged.";
 
 /// Append each record of a file or of stdin to its key's partition.
 #[derive(Debug, Args)]
@@ -198,6 +198,9 @@ pub struct ProduceArgs {
     /// The file to append; - is stdin
     #[arg(default_value = "-")]
     pub file: PathBuf,
+    /// Send only the rest of the same input; a run that fails prints this value
+    #[arg(long, value_name = "PLACE")]
+    pub resume_from: Option<String>,
     /// When a record counts as appended
     #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
     pub ack: Acknowledge,

@@ -1,5 +1,6 @@
 //! `quorate topic`, and what commands on one log say about their topic.
 
+mod advice;
 mod keys;
 
 use serde_json::{Value, json};

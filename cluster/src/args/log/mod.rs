@@ -99,7 +99,7 @@ pub enum LogCommand {
         /// Ask this node only
         #[arg(long, value_name = "ADDRESS")]
         node: Option<String>,
-        /// Also list the internal logs below _kafka/ and _quorate/. A prefix or JSON includes them too
+        /// Also list the internal logs below _kafka/, _locks/ and _quorate/. A prefix or JSON includes them too
         #[arg(long)]
         all: bool,
     },

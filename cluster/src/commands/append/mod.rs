@@ -12,6 +12,7 @@ mod compare;
 mod options;
 mod outbox;
 mod pump;
+mod rest;
 mod resume;
 mod tally;
 pub mod topic;

@@ -1,10 +1,11 @@
 //! `quorate topic produce`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_client::{
-    Effect, Error,
-    topic::{Topic, TopicError, Topics},
+    Client, Effect, Error,
+    topic::{Topic, TopicError, split_by_key},
 };
 use quorate_kit::{
     exit::{Exit, Failure, interrupt},
@@ -22,21 +23,25 @@ use serde_json::{Value, json};
 use super::{
     ONE_BATCH_BYTES, SETTLE, options,
     pump::{self, Stop},
+    rest::Rest,
 };
-use crate::args::ProduceArgs;
+use crate::{args::ProduceArgs, commands::topic::render::numbered};
 
 /// One batch is in flight at a time, so that a failure leaves only that batch incomplete. It is
 /// large, because the partitions divide it.
 const BATCH_RECORDS: u32 = 16_384;
 
-/// What all partitions have acknowledged.
+/// What the partitions have acknowledged.
 #[derive(Default)]
 struct Produced {
+    /// In this run.
     records: u64,
-    keyed: u64,
+    /// In the input so far.
+    without_key: u64,
     by_partition: BTreeMap<u32, u64>,
-    /// How many further records may be in some partitions.
-    uncertain: u32,
+    rest: Option<Rest>,
+    /// The partitions that may have their part of the last batch, without having acknowledged it.
+    uncertain: BTreeSet<u32>,
 }
 
 /// Appends each record of the input to its key's partition.
@@ -45,11 +50,16 @@ struct Produced {
 /// The input can't be read, or a partition refuses its records. Earlier records stay.
 pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let framing = options::framing(&args.input)?;
+    let invalid = || Failure::usage("--resume-from needs the value that the failed run printed");
+    let rest = args
+        .resume_from
+        .as_deref()
+        .map(|text| Rest::parse(text).ok_or_else(invalid))
+        .transpose()?;
     let source = source::open(&args.file)?;
     let client = sdk::client(global)?;
     let lookup = client.topics();
     let client = client.with_timeout(global.append_timeout()).with_acknowledgement(args.ack.into());
-    let topics = client.topics();
     let mut signal = std::pin::pin!(interrupt());
     let mut topic = tokio::select! {
         found = lookup.find_available(&args.topic) => found?,
@@ -71,20 +81,39 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
     let input = options::batches(&args.input, framing, source, rule);
     let has_rows =
         topic.is_table() && framing == Framing::Lines && args.input.key_separator.is_some();
-    let mut queue = pump::read(if has_rows { input.for_table() } else { input })?;
-    let mut produced = Produced::default();
+    let mut input = if has_rows { input.for_table() } else { input };
+    let mut produced = Produced { rest: rest.clone(), ..Produced::default() };
+    let mut unfinished = None;
+    if let Some(rest) = rest {
+        let name = name.clone();
+        let skip = move || rest.find_in(&mut input, &name).map(|batch| (batch, input));
+        let skipping = tokio::task::spawn_blocking(skip);
+        let (batch, remaining) = tokio::select! {
+                found = skipping => found.expect("reading the input doesn't panic")?,
+                interrupted = &mut signal => return Err(interrupted),
+        };
+        unfinished = Some(batch);
+        input = remaining;
+    }
+    let mut queue = pump::read(input)?;
     let ended = loop {
+        let next = async {
+            match unfinished.take() {
+                Some(batch) => Some(Ok(batch)),
+                None => queue.recv().await,
+            }
+        };
         let batch = tokio::select! {
             biased;
             interrupted = &mut signal => break Err(interrupted),
-            next = queue.recv() => match next {
+            next = next => match next {
                 Some(Ok(batch)) => batch,
                 Some(Err(error)) => break Err(Stop::input(&error, &name).into_failure()),
                 None => break Ok(()),
             },
         };
         batch.notices.iter().for_each(|notice| progress.note(output, notice));
-        let mut sending = std::pin::pin!(produced.send(&topics, &mut topic, &batch, output));
+        let mut sending = std::pin::pin!(produced.send(&client, &mut topic, &batch, output));
         tokio::select! {
             sent = &mut sending => if let Err(error) = sent {
                 break Err(error.into());
@@ -98,7 +127,7 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
         progress.at(batch.input_end, batch.first_record + u64::from(batch.records));
     };
     progress.done();
-    ended.map_err(|failure| produced.explain(failure))?;
+    ended.map_err(|failure| produced.explain(failure, args.resume_from.is_some()))?;
     client.close().await;
     options::explain_no_rows(&args.input, produced.records, output);
     produced.report(&topic, output)
@@ -107,11 +136,12 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
 impl Produced {
     async fn send(
         &mut self,
-        topics: &Topics,
+        client: &Client,
         topic: &mut Topic,
         batch: &InputBatch,
         output: Output,
     ) -> Result<(), Error> {
+        let topics = &client.topics();
         // A pipe may stay open for months.
         let current = topics.find_available(topic.name()).await.map_err(TopicError::into_error)?;
         if current.partitions > topic.partitions {
@@ -119,43 +149,80 @@ impl Produced {
                 .remark(&crate::commands::consume::growth_notice(topic.name(), current.partitions));
             *topic = current;
         }
-        self.uncertain = batch.records;
-        let appended =
-            topics.append(topic, &batch.batch, None).await.map_err(TopicError::into_error);
-        if appended.as_ref().err().is_none_or(|error| error.effect() == Effect::None) {
-            self.uncertain = 0;
+        let topic = &*topic;
+        let resumed = self.rest.as_ref().filter(|rest| rest.first_record == batch.first_record);
+        let partitions = resumed.map_or(topic.partitions, |rest| rest.partitions);
+        // The turn depends only on the input, so that a resumed run divides the batch the same way.
+        let mut parts = split_by_key(&batch.batch, partitions, batch.crc32c)?;
+        parts.retain(|index, _| resumed.is_none_or(|rest| rest.missing.contains(index)));
+        self.uncertain = parts.keys().copied().collect();
+        self.without_key = batch.first_record + u64::from(batch.records) - batch.keyed;
+        let rest = self.rest.insert(Rest {
+            first_record: batch.first_record,
+            records: batch.records,
+            crc32c: batch.crc32c,
+            partitions,
+            missing: self.uncertain.clone(),
+        });
+        let appends = parts.into_iter().map(|(index, part)| async move {
+            match topics.partition(topic, index).await {
+                Ok(log) => (index, client.append(&log.name, part).await),
+                Err(error) => (index, Err(error.into_error())),
+            }
+        });
+        let mut appends: FuturesUnordered<_> = appends.collect();
+        let mut outcome: Result<(), Error> = Ok(());
+        while let Some((index, result)) = appends.next().await {
+            if result.as_ref().err().is_none_or(|error| error.effect() == Effect::None) {
+                self.uncertain.remove(&index);
+            }
+            match result {
+                Ok(appended) => {
+                    let records = appended.next_offset - appended.first_offset;
+                    *self.by_partition.entry(index).or_default() += records;
+                    self.records += records;
+                    rest.missing.remove(&index);
+                }
+                Err(error) => outcome = outcome.and(Err(error)),
+            }
         }
-        for (partition, appended) in appended? {
-            *self.by_partition.entry(partition).or_default() +=
-                appended.next_offset - appended.first_offset;
-        }
-        self.records += u64::from(batch.records);
-        self.keyed = batch.keyed;
-        Ok(())
+        outcome
     }
 
-    fn explain(&self, failure: Failure) -> Failure {
-        let why = if failure.exit == Exit::Interrupted { "interrupted" } else { &failure.what };
-        let complete = units::grouped(self.records);
-        let uncertain = units::grouped(self.uncertain.into());
-        let what = match (self.records, self.uncertain) {
-            (0, 0) => format!("{why}; nothing was appended"),
-            (0, _) => format!("{why}; some of the first {uncertain} records may be in the topic"),
-            (_, 0) => format!("{why}; the topic has the input up to record {complete}"),
-            _ => format!(
-                "{why}; the topic has the input up to record {complete}, and may have some of the next {uncertain}"
-            ),
+    fn explain(&self, failure: Failure, is_resumed: bool) -> Failure {
+        let is_interrupted = failure.exit == Exit::Interrupted;
+        let why = if is_interrupted { "interrupted" } else { &failure.what };
+        let had_effect = self.records > 0 || !self.uncertain.is_empty();
+        let Some(rest) = self.rest.as_ref().filter(|_| had_effect || is_resumed) else {
+            let what = format!("{why}; nothing was appended");
+            return Failure { what, ..failure };
         };
-        let failure = Failure { what, ..failure };
-        match self.uncertain {
-            0 => failure,
-            _ => failure
-                .advise("send the uncertain records again only if workers tolerate duplicates"),
+        let named =
+            |indexes: &BTreeSet<u32>| numbered(&indexes.iter().copied().collect::<Vec<_>>());
+        let end = units::grouped(rest.first_record + u64::from(rest.records));
+        let mut what = format!("{why}; the topic has the input up to record {end}");
+        if !rest.missing.is_empty() {
+            let first = units::grouped(rest.first_record + 1);
+            what = format!("{what}, except in {} from record {first} on", named(&rest.missing));
         }
+        let caution = match self.uncertain.is_empty() {
+            true => failure.advice.clone(),
+            false => Some(format!(
+                "{} may have those records, and would get them twice",
+                named(&self.uncertain)
+            )),
+        };
+        let caution = caution.map(|text| format!("{text}; ")).unwrap_or_default();
+        let is_partial = had_effect && !rest.missing.is_empty() && !is_interrupted;
+        let failure = if is_partial { Failure::unknown(what) } else { Failure { what, ..failure } };
+        failure.advise(format!(
+            "{caution}to send only the rest, repeat the command with the same input and \
+             --resume-from {rest}"
+        ))
     }
 
     fn report(&self, topic: &Topic, output: Output) -> Result<(), Failure> {
-        let without_key = self.records - self.keyed;
+        let without_key = self.without_key;
         if without_key > 0 && topic.partitions > 1 {
             output.note(&format!(
                 "records without a key keep no order ({} here); --key-separator or --key-field gives them one",

@@ -6,7 +6,7 @@ mod render;
 mod retention;
 mod tables;
 
-use quorate_client::{Client, Consistency, Level, LogOptions, RetentionPolicy};
+use quorate_client::{Client, Consistency, Level, LogOptions, RetentionPolicy, topic::is_internal};
 use quorate_kit::{
     exit::Failure,
     listing::{Listing, unavailable},
@@ -15,7 +15,6 @@ use quorate_kit::{
     sdk,
     views::log::{LogView, level},
 };
-use quorate_proto::topics::is_internal;
 
 use self::render::{table, text};
 use super::read::required;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_client::{
     AppendOptions, Appended, Effect, Error, ErrorKind, MAX_RECORD_BYTES, Record,
     table::{Expect, Table, Write},
+    topic::KeyLogs,
 };
 use quorate_kit::{
     exit::Failure,
@@ -17,7 +18,10 @@ use quorate_kit::{
 };
 
 use super::{partitions, quoted};
-use crate::args::{ChangeArgs, DeleteKeyArgs, PutArgs};
+use crate::{
+    args::{ChangeArgs, DeleteKeyArgs, PutArgs},
+    commands::topic::render::numbered,
+};
 
 /// Runs `quorate put`.
 ///
@@ -148,7 +152,9 @@ async fn commit(
 ) -> Result<(), Failure> {
     let client = sdk::client(global)?.with_acknowledgement(args.ack.into());
     let deletes = put.is_none();
-    let logs = partitions::logs(&client, args, &key, deletes).await?;
+    let expires = matches!(put, Some(Put { ttl: Some(Ttl::After(_)), .. }));
+    let KeyLogs { logs, unanswered } =
+        partitions::logs(&client, args, &key, deletes, expires).await?;
     let (log, earlier) = logs.split_last().expect("a change has at least one log");
     for (position, log) in earlier.iter().enumerate() {
         let written = write_to(&client.table(log), args, &key, put.as_ref()).await;
@@ -168,6 +174,14 @@ async fn commit(
     });
     if !earlier.is_empty() {
         document["other_logs"] = serde_json::json!(earlier);
+    }
+    if !unanswered.is_empty() {
+        document["unanswered_partitions"] = serde_json::json!(unanswered);
+        output.note(&format!(
+            "warning: {} can't be read, and may keep an older row of {shown}, which would come \
+             back if this one expires. Repeat the put when you can read all partitions",
+            numbered(&unanswered)
+        ));
     }
     if deletes {
         document["had_row"] = had_row.into();

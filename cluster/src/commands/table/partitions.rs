@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_client::{
     Client, Consistency, Error,
     table::Row,
-    topic::{KeyChange, Lookup, log_name},
+    topic::{KeyChange, KeyLogs, Lookup, log_name},
 };
 use quorate_kit::{exit::Failure, output::Output};
 
@@ -77,13 +77,15 @@ pub(super) async fn logs(
     args: &ChangeArgs,
     key: &Bytes,
     deletes: bool,
-) -> Result<Vec<String>, Failure> {
+    expires: bool,
+) -> Result<KeyLogs, Failure> {
     if let Some(index) = args.partition {
-        return Ok(vec![log_name(&args.log, index)]);
+        return Ok(KeyLogs::only(log_name(&args.log, index)));
     }
     let change = KeyChange {
         key: key.clone(),
         deletes,
+        expires,
         expect: super::change::condition(args),
         incarnation: args.if_incarnation,
         needs_one_log: args.writer_epoch.is_some(),

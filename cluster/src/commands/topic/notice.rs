@@ -1,7 +1,8 @@
 //! The notice that a command's log is one partition of several.
 //!
 //! The lookup runs next to the command. If it fails, there is no notice, and the command is
-//! unaffected: it may need neither a majority nor the permission to describe the log.
+//! unaffected: it may need neither a majority nor the permission to describe the log. Only a
+//! command that creates or deletes the log waits for it first.
 
 use std::{pin::pin, time::Duration};
 
@@ -23,11 +24,13 @@ use crate::args::{Command, CursorCommand, LogCommand};
 const WAIT_AFTER_SUCCESS: Duration = Duration::from_secs(2);
 /// The same after a failure, which may be an outage.
 const WAIT_AFTER_FAILURE: Duration = Duration::from_millis(300);
+/// How long the creation of a log such as `orders/1` waits to learn if that is a lost partition.
+const WAIT_BEFORE_CREATION: Duration = Duration::from_secs(5);
 
 /// The one log that a command uses.
 pub struct Subject {
     log: String,
-    /// The subcommand of `quorate topic` that covers all partitions.
+    /// The subcommand of `quorate topic` that covers all partitions. `describe` only lists them.
     instead: &'static str,
     /// The command may create the log.
     creates: bool,
@@ -82,7 +85,8 @@ impl Subject {
         })
     }
 
-    async fn notice(&self, client: &Client) -> Result<Option<String>, Error> {
+    /// It is [`TopicError::Lost`] if the command would create a log in a lost partition's place.
+    async fn notice(&self, client: &Client) -> Result<Option<String>, TopicError> {
         let name = &self.log;
         let log = describe(client, name).await?;
         if let Some(Mark { topic, index, .. }) = log.as_ref().and_then(Mark::of) {
@@ -100,7 +104,9 @@ impl Subject {
         }
         // Another of the topic's logs shows whether it should have this one.
         let other = log_name(topic, u32::from(partition == 0));
-        let (other, _) = client.describe_log(&other, &Consistency::eventual()).await?;
+        let level =
+            if self.creates { Consistency::linearizable() } else { Consistency::eventual() };
+        let (other, _) = client.describe_log(&other, &level).await?;
         let count = partition_count(&other).unwrap_or(1);
         if count > 1 && partition >= count {
             return Ok(Some(format!(
@@ -116,6 +122,9 @@ impl Subject {
             return Ok(None);
         }
         let lost = TopicError::Lost { topic: topic.to_owned(), partition };
+        if self.creates && log.is_none() {
+            return Err(lost);
+        }
         let caution =
             if self.creates { ". A new log of its name is in the way of both" } else { "" };
         Ok(Some(format!("{lost}{caution}")))
@@ -124,8 +133,12 @@ impl Subject {
     fn one_of(&self, topic: &str, partition: &str) -> String {
         let effect =
             if self.deletes { "the topic loses it" } else { "this command covers only that one" };
+        let how = match self.instead {
+            "describe" => "repeat it for each of the logs in",
+            _ => "see",
+        };
         format!(
-            "{} is {partition} of the topic {topic}, and {effect}; for the whole topic, see `quorate topic {} {}`",
+            "{} is {partition} of the topic {topic}, and {effect}; for the whole topic, {how} `quorate topic {} {}`",
             self.log,
             self.instead,
             shell::operand(topic)
@@ -157,13 +170,21 @@ pub async fn around(
     let Some(subject) = subject else { return command.await };
     let mut lookup = pin!(async {
         let client = sdk::listening_client(global, |_| {}).ok()?;
-        let notice = subject.notice(&client).await.ok()??;
+        let notice = match subject.notice(&client).await {
+            Err(lost @ TopicError::Lost { .. }) => return Some(Err(lost)),
+            found => found.ok()??,
+        };
         output.note(&notice);
-        Some(notice)
+        Some(Ok(notice))
     });
     let within = tokio::time::timeout;
-    let (notice, ended) = if subject.deletes {
-        (within(WAIT_AFTER_SUCCESS, lookup).await.ok().flatten(), command.await)
+    let (notice, ended) = if subject.deletes || subject.creates {
+        let is_numbered = subject.creates && split_name(&subject.log).is_some();
+        let wait = if is_numbered { WAIT_BEFORE_CREATION } else { WAIT_AFTER_SUCCESS };
+        match within(wait.min(global.timeout()), lookup).await.ok().flatten() {
+            Some(Err(lost)) => return Err(Failure::refused(format!("no log was created: {lost}"))),
+            notice => (notice, command.await),
+        }
     } else {
         tokio::select! {
             notice = &mut lookup => (notice, command.await),
@@ -173,7 +194,7 @@ pub async fn around(
             }
         }
     };
-    let Some(notice) = notice else { return ended };
+    let Some(Ok(notice)) = notice else { return ended };
     match ended {
         // The usual advice is to create the log, which would be in the way of the partition.
         Err(failure)

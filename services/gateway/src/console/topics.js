@@ -9,7 +9,7 @@ const CHART = { width: 120, height: 30, bars: 40, samples: 100 };
 
 // ---- The stored form of topics, as in proto/src/topics.rs ----
 
-const isInternal = name => /^_(kafka|quorate)\//.test(name);
+const isInternal = name => /^_(kafka|locks|quorate)\//.test(name);
 const topicId = log => log.attributes?.['kafka.id'];
 const isCompacted = log => log.table && log.attributes?.['kafka.config.cleanup.policy'] !== 'delete';
 const partitionCount = log => Number(log.attributes?.['kafka.partitions'] ?? 1);

@@ -4,7 +4,7 @@ use axum::{body::Bytes, response::Response};
 use quorate_client::{
     Client, Consistency, Error, ReadHeader,
     table::{Row, Table},
-    topic::{KeyChange, Lookup, Search, TopicError, log_name},
+    topic::{KeyChange, KeyLogs, Lookup, Search, TopicError, log_name},
 };
 use quorate_proto::{refusals::Refusal, v1 as wire};
 
@@ -82,13 +82,9 @@ pub async fn rows(client: &Client, call: &Call, keys: &[Bytes]) -> Result<Rows, 
 }
 
 /// The logs to which the change is written, in order. There is at least one.
-pub async fn logs(
-    client: &Client,
-    call: &Call,
-    change: &KeyChange,
-) -> Result<Vec<String>, Problem> {
+pub async fn logs(client: &Client, call: &Call, change: &KeyChange) -> Result<KeyLogs, Problem> {
     if let Some(index) = call.query("partition", number)? {
-        return Ok(vec![log_name(&call.log, index)]);
+        return Ok(KeyLogs::only(log_name(&call.log, index)));
     }
     client.topics().logs_for(&call.log, change).await.map_err(|error| {
         let is_lost = matches!(error, TopicError::Lost { .. });

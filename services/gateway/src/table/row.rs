@@ -8,7 +8,8 @@ use axum::{
     response::Response,
 };
 use quorate_client::{
-    AppendOptions, BatchBuilder, Client, Record, RecordDetails, topic::KeyChange,
+    AppendOptions, BatchBuilder, Client, Record, RecordDetails,
+    topic::{KeyChange, KeyLogs},
 };
 use quorate_kit::ttl::Ttl;
 use quorate_proto::{refusals::Refusal, v1 as wire};
@@ -23,7 +24,7 @@ use crate::{
     content::{ONE_RECORD, refused},
     names::{
         EXPECTED_OFFSET, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, INCARNATION, POSITION, PRODUCER,
-        SEQUENCE, WRITER_EPOCH,
+        SEQUENCE, UNANSWERED, WRITER_EPOCH,
     },
     operations::{Input, Operation},
     problem::Problem,
@@ -160,13 +161,14 @@ async fn write(
     let change = KeyChange {
         key: key.clone(),
         deletes: !has_row,
+        expires: has_row && call.query("ttl", ttl_ms)?.is_some_and(|ms| ms > 0),
         expect: expected,
         incarnation,
         needs_one_log: options.expected_offset.is_some()
             || options.writer_epoch.is_some()
             || call.header(SEQUENCE, number::<u64>)?.is_some(),
     };
-    let logs = partitions::logs(&client, call, &change).await?;
+    let KeyLogs { logs, unanswered } = partitions::logs(&client, call, &change).await?;
     let (last, earlier) = logs.split_last().expect("a change has at least one log");
     let write_to = |log: &str| {
         let write = client.table(log).write().batch(batch.clone()).options(options.clone());
@@ -188,6 +190,9 @@ async fn write(
     };
     let (appended, durable_on) = written.map_err(|error| failed(earlier, error))?;
     let mut answer = append::answer(&appended, durable_on);
+    if !unanswered.is_empty() {
+        answer.headers_mut().insert(UNANSWERED, unanswered.len().into());
+    }
     if has_row {
         let tag = ETag { incarnation: appended.incarnation, offset: appended.first_offset };
         answer.headers_mut().insert(header::ETAG, tag.into());

@@ -97,10 +97,12 @@ impl Form {
                 };
                 split_key(text, separator)
             }
-            Self::Json => return json::record(piece, location).map_err(|e| explained(&e, piece)),
+            Self::Json => {
+                return json::record(piece, location).map_err(|e| explained(&e, piece, false));
+            }
             Self::Document(key) => {
                 let record = document::record(piece, location, key.as_ref());
-                return record.map(on_one_line).map_err(|e| explained(&e, piece));
+                return record.map(on_one_line).map_err(|e| explained(&e, piece, key.is_some()));
             }
         };
         let key = key.map(Bytes::copy_from_slice);
@@ -126,7 +128,7 @@ fn on_one_line(mut record: Record) -> InputRecord {
 }
 
 /// The error, with the option that the user probably wants.
-fn explained(error: &JsonError, piece: &[u8]) -> String {
+fn explained(error: &JsonError, piece: &[u8], has_key_field: bool) -> String {
     match (error, compressed::format_of(piece)) {
         (_, Some(format)) => {
             format!("the input is compressed with {format}; {}", compressed::advice(format))
@@ -134,6 +136,12 @@ fn explained(error: &JsonError, piece: &[u8]) -> String {
         (JsonError::Foreign(_), _) => format!(
             "{error}; to append any JSON as it is, use --format documents, or --format lines for text"
         ),
+        (JsonError::Syntax(_), _) if has_key_field && !matches!(piece, [b'{' | b'[', ..]) => {
+            format!(
+                "{error}; for CSV, use --format csv; for lines of text, replace --key-field with \
+                 --key-separator"
+            )
+        }
         (JsonError::Syntax(_), _) if !matches!(piece, [b'{' | b'[' | b'"', ..]) => {
             format!(
                 "{error}; for CSV, use --format csv; to append lines of text, use --format lines"

@@ -7,6 +7,7 @@ use crate::{
     detail::Detail,
     exit::{Exit, Failure},
     output::units,
+    shell,
 };
 
 impl From<Error> for Failure {
@@ -83,10 +84,28 @@ fn connection_advice(message: &str) -> Option<&'static str> {
     known.iter().find(|(text, _)| message.contains(text)).map(|(_, advice)| *advice)
 }
 
+/// The arguments of `quorate access add` that allow what a node has refused with this message.
+fn missing_grant(message: &str) -> Option<String> {
+    let (_, refused) = message.split_once("no rule allows \"")?;
+    let (principal, need) = refused.split_once("\" to ")?;
+    let rule = match need.rsplit_once("the rule for that is ") {
+        Some((_, rule)) => rule.split([' ', ';']).next()?.to_owned(),
+        None => match need.split_once(" on log \"") {
+            Some((action, log)) => format!("{action}:{}", log.split_once('"')?.0),
+            None => format!("{}:*", need.split([' ', ';']).next()?),
+        },
+    };
+    Some(format!("--allow {} {}", shell::word(&rule), shell::operand(principal)))
+}
+
 /// What the user can do; `None` if the message is enough.
 fn advice(error: &Error) -> Option<String> {
     if error.is_wrong_cluster() {
         return Some("name every node of the cluster in --endpoints or in the profile".into());
+    }
+    // The message about a lost partition has its own advice. A new log would be in the way.
+    if error.message().contains("`quorate topic recreate ") {
+        return None;
     }
     // The node is healthy, and the other replicas don't have these records either.
     if error.message().contains(" the archive, ") {
@@ -103,10 +122,12 @@ fn advice(error: &Error) -> Option<String> {
         ErrorKind::NotAuthenticated => {
             "name a certificate with --certificate and --tls-key, or a token with --token-file".into()
         }
-        ErrorKind::NotAllowed => {
-            "quorate access explain shows what is allowed; an administrator can allow more with \
-             quorate access add"
-                .into()
+        ErrorKind::NotAllowed => format!(
+            "an administrator can allow it with quorate --profile ADMIN_PROFILE --no-env access add {}",
+            missing_grant(error.message()).as_deref().unwrap_or("NAME --allow RULE")
+        ),
+        ErrorKind::LogNotFound if error.message().contains("there is no topic ") => {
+            "quorate topic list shows the existing topics".into()
         }
         ErrorKind::LogNotFound => {
             "quorate log list shows the existing logs, quorate log create creates one".into()
