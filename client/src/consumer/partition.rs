@@ -87,8 +87,12 @@ impl Partition {
                 Err(error) if error.is_retryable() => Err(error),
                 Err(error) => return error,
             };
-            // The next round finds out whether the partition or the whole topic is gone.
-            let is_gone = matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::LogRecreated);
+            // The next round finds out whether the partition or the whole topic is gone. If the
+            // log is deleted between a claim and its read, the claim's position is what is refused.
+            let is_gone = matches!(
+                error.kind(),
+                ErrorKind::LogNotFound | ErrorKind::LogRecreated | ErrorKind::BadPosition
+            );
             if !is_gone && !error.is_retryable() {
                 return error;
             }
@@ -116,7 +120,12 @@ impl Partition {
         settings
             .client
             .ensure_ordered_cursor(&settings.log, &settings.cursor, CursorPlace::Oldest)
-            .await?;
+            .await
+            .map_err(|error| match error.kind() {
+                // The log was deleted since the check, which the next round explains.
+                ErrorKind::LogNotFound | ErrorKind::LogRecreated => error.into_retryable(),
+                _ => error,
+            })?;
         self.opening = None;
         Ok(())
     }

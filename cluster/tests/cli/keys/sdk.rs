@@ -85,7 +85,10 @@ fn a_lost_partition_stops_only_itself_and_a_deleted_topic_ends_the_worker() {
         let mut worker = open(&client).await;
         until(|| worker.partitions() == [0, 1, 2]).await;
         client.delete_log("orders/1", None).await.unwrap();
-        until(|| worker.partitions() == [0, 2]).await;
+        while worker.partitions() != [0, 2] {
+            let next = tokio::time::timeout(Duration::from_millis(20), worker.next()).await;
+            assert!(next.is_err(), "the worker only waits, but got {next:?}");
+        }
         client.append("orders/2", ["a"]).await.unwrap();
         assert_eq!(shown(&worker.next().await.unwrap()), "2:a:1");
         client.topics().recreate("orders", 1).await.unwrap();
