@@ -147,7 +147,8 @@ mod tests {
             settings.set(name, value).unwrap();
             Topic::new("t", 2, settings)
         };
-        let (log, table) = (topic("retention.ms", "5"), topic(POLICY, "compact"));
+        let log = topic("retention.ms", "5");
+        let table = topic(POLICY, "compact");
         let foreign = Topic { compacts: false, ..table.clone() };
         let edit = |name: &str, operation| Edit { name: name.to_owned(), operation };
         let set = |name, value: &str| edit(name, Operation::Set(value.to_owned()));

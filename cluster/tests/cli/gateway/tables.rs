@@ -48,8 +48,7 @@ fn limits_change_only_if_they_are_named() {
     set("PUT", TABLE, json!({ "keep_deletions_ms": 60_000 })).with(200);
     assert_eq!(
         set("PUT", TABLE, json!({})).with(200)["table"],
-        json!({ "keys": 0, "bytes": 0, "max_bytes": 50, "keep_deletions_ms": 60_000, "incomplete": false,
-            "default_ttl_ms": null, "keys_with_ttl": 0 })
+        json!({ "keys": 0, "bytes": 0, "max_bytes": 50, "keep_deletions_ms": 60_000, "incomplete": false })
     );
     let large = "v".repeat(60);
     assert_eq!(row(&gateway, "PUT", "k", &[], &large).with(507)["kind"], "TABLE_FULL");

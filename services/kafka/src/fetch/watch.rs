@@ -205,7 +205,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_recent_proof_makes_a_watch_trusted() {
-        let (watch, bounds) = (Watch::new(), Bounds { start: 0, end: 1, rows_from: None });
+        let watch = Watch::new();
+        let bounds = Bounds { start: 0, end: 1, rows_from: None };
         watch.confirm(bounds, Duration::ZERO);
         assert!(watch.is_trusted());
         advance(TRUSTED_FOR).await;

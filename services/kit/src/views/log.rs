@@ -1,5 +1,7 @@
 //! The description of a log.
 
+use std::num::NonZeroU64;
+
 use quorate_client::{Attributes, LogInfo, attributes_of};
 use quorate_proto::v1 as wire;
 use serde::Serialize;
@@ -47,9 +49,12 @@ pub struct TableView {
     /// Null if there is no limit.
     pub max_bytes: Option<u64>,
     pub keep_deletions_ms: Option<u64>,
-    /// Null if only rows with a time to live of their own expire.
+    /// Left out if only rows with a time to live of their own expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub default_ttl_ms: Option<u64>,
-    pub keys_with_ttl: u64,
+    /// The rows that have a time to live of their own. Left out if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys_with_ttl: Option<NonZeroU64>,
     /// The table is a copy that still lacks rows, and can't be read by key.
     pub incomplete: bool,
 }
@@ -65,7 +70,7 @@ impl TableView {
             max_bytes: limits.and_then(|limits| limits.max_bytes),
             keep_deletions_ms: limits.and_then(|limits| limits.keep_deletions_ms),
             default_ttl_ms: log.default_ttl_ms(),
-            keys_with_ttl: table.keys_with_ttl,
+            keys_with_ttl: NonZeroU64::new(table.keys_with_ttl),
             incomplete: table.incomplete,
         })
     }
