@@ -75,7 +75,7 @@ impl View {
         let (view, write, seen) = (self.sdk()?, write.clone(), seen.0.clone());
         Ok(Pending::spawn(py, async move {
             let key = write.record.key.unwrap_or_default();
-            match write.deleted {
+            match write.details.deleted {
                 true => view.delete(key, &seen).await,
                 false => view.put(key, write.record.value, &seen).await,
             }
