@@ -124,22 +124,27 @@ fn position_after(data: &PartitionData) -> i64 {
     i64::from_be_bytes(batch[..8].try_into().unwrap()) + i64::from(delta) + 1
 }
 
-/// The offset and the time that ListOffsets gives for partition 0, or its error code.
+/// Like [`list_in`], for a log that isn't changing: the oldest and the newest version must agree.
 fn list(connection: &mut Connection, name: &str, timestamp: i64) -> Result<(i64, i64), i16> {
+    let oldest = list_in(1, connection, name, timestamp)?;
+    let newest = list_in(7, connection, name, timestamp)?;
+    assert_eq!(newest, oldest);
+    Ok(newest)
+}
+
+/// The offset and the time that ListOffsets gives for partition 0, or its error code.
+fn list_in(
+    version: i16,
+    connection: &mut Connection,
+    name: &str,
+    timestamp: i64,
+) -> Result<(i64, i64), i16> {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
     let wanted = ListOffsetsTopic::default().with_name(topic(name));
     let request =
         ListOffsetsRequest::default().with_topics(vec![wanted.with_partitions(vec![partition])]);
-    let mut answers = [1, 7].into_iter().map(|version| {
-        let found = &connection.call(version, &request).topics[0].partitions[0];
-        if found.error_code == 0 {
-            Ok((found.offset, found.timestamp))
-        } else {
-            Err(found.error_code)
-        }
-    });
-    let first = answers.next().unwrap();
-    first.and_then(|_| answers.next().unwrap().inspect(|second| assert_eq!(Ok(*second), first)))
+    let found = &connection.call(version, &request).topics[0].partitions[0];
+    if found.error_code == 0 { Ok((found.offset, found.timestamp)) } else { Err(found.error_code) }
 }
 
 #[test]

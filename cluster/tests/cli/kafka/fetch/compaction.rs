@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError::OffsetOutOfRange;
 use quorate_client::{Attributes, LogOptions};
 
-use super::{EARLIEST, MIB, Sdk, error, fetch_one, list, offsets};
+use super::{EARLIEST, MIB, Sdk, error, fetch_one, list, list_in, offsets};
 use crate::{
     cluster::{Cluster, text},
     kafka::{
@@ -25,7 +25,7 @@ struct Site {
 
 /// The offsets that a consumer gets from the earliest one on. `None`: retention has overtaken it.
 fn consume(consumer: &mut Connection) -> Option<Vec<i64>> {
-    let mut next = list(consumer, "t", EARLIEST).unwrap().0;
+    let mut next = list_in(7, consumer, "t", EARLIEST).unwrap().0;
     let mut all = Vec::new();
     loop {
         let data = fetch_one(consumer, "t", next, MIB);
