@@ -14,7 +14,8 @@ use crate::{
     wait::{TIMEOUT, until},
 };
 
-const EXPIRING: &str = "expiring";
+/// The table whose keys expire. Its writer only puts.
+pub const EXPIRING: &str = "expiring";
 const DEFAULT_TTL: Duration = Duration::from_millis(700);
 const PUT_EVERY: Duration = Duration::from_millis(50);
 
@@ -116,6 +117,21 @@ impl State {
         }
         Ok(fold.values().filter(|row| row.deadline_ms.is_some()).count())
     }
+}
+
+/// The offset after the last put in a copy of the table. Only deletions follow it.
+pub async fn end_of_puts(sdk: &Sdk, copy: &str) -> Result<u64> {
+    let mut reader = sdk.read(copy).consistency(Consistency::linearizable()).open().await?;
+    let mut end = 0;
+    while let Some(batch) = reader.next_batch().await? {
+        for read in batch.detailed_records() {
+            let (read, details) = read?;
+            if !details.deleted {
+                end = read.offset + 1;
+            }
+        }
+    }
+    Ok(end)
 }
 
 /// Checks the table after its writer has ended. After a wrong clock, the group's clock may stand

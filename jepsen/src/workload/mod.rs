@@ -19,7 +19,7 @@
 
 mod application;
 pub mod archive;
-mod expiry;
+pub mod expiry;
 pub mod groups;
 mod kafka;
 mod keys;

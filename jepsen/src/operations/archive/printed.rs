@@ -11,6 +11,7 @@ use crate::{
     checks::archive::restored::{Cursor, Shown},
     finding::Finding,
     nemesis::strike::OWN_LOGS,
+    workload::expiry::{EXPIRING, end_of_puts},
     world::{archive::records::read, commands},
 };
 
@@ -77,12 +78,20 @@ impl Plan {
             let (info, _) = target.describe_log(&name, &Consistency::linearizable()).await?;
             ensure!(info.copying.is_empty(), Finding { name: "restore-unfinished", what: name });
             let cursors = target.cursors(&name).await?.into_iter();
+            let mut records = read(target.read(&name)).await?;
+            let mut next_offset = info.next_offset;
+            if planned.original == EXPIRING {
+                // Restored rows go on to expire, so deletions past the plan's end are the target's own.
+                let restored_end = planned.next_offset.max(end_of_puts(target, &name).await?);
+                next_offset = next_offset.min(restored_end);
+                records.retain(|offset, _| *offset < next_offset);
+            }
             Ok(Shown {
                 created_ms: info.created_ms,
                 start_offset: info.start_offset,
-                next_offset: info.next_offset,
+                next_offset,
                 cursors: cursors.map(|c| Cursor { name: c.name, offset: c.offset }).collect(),
-                records: Some(read(target.read(&name)).await?),
+                records: Some(records),
                 ..planned.clone()
             })
         });
