@@ -93,7 +93,7 @@ fn records_are_piped_once_during_a_run() {
 /// Principals lose their rights and get them back while the cluster has faults.
 #[test]
 fn rules_change_during_a_run() {
-    let outcome = run::run(&Plan { principals: Some(true), ..plan(1) });
+    let outcome = run::run(&Plan { principals: Some(true), ..plan(3) });
     assert_eq!(outcome.verdict(), Verdict::Valid, "{:?}", outcome.violations);
     let count = |what| outcome.counts[what];
     assert!(count("changes of principals") > 2, "{:?}", outcome.counts);
