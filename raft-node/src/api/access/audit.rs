@@ -1,5 +1,6 @@
 //! The record of a change of principals, for the audit log.
 
+use quorate_proto::admin::v1::AccessOrigin;
 use quorate_state_machine::{
     access::{Action, Principal, PrincipalName, Rule, Token},
     batch::{self, RecordRef},
@@ -9,16 +10,18 @@ use serde_json::{Value, json};
 
 use super::table::Table;
 
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 fn described(principal: &Principal) -> Value {
     let rule = |rule: &Rule| {
         let actions: Vec<_> = rule.actions.iter().map(Action::name).collect();
         format!("{} on {}", actions.join(","), rule.logs)
     };
     // The id is the one that `quorate access show` prints.
-    let token = |token: &Token| {
-        let id: String = token.hash[..4].iter().map(|byte| format!("{byte:02x}")).collect();
-        json!({ "id": id, "expires_ms": token.expires.0 })
-    };
+    let token =
+        |token: &Token| json!({ "id": hex(&token.hash[..4]), "expires_ms": token.expires.0 });
     json!({
         "rules": principal.rules.iter().map(rule).collect::<Vec<_>>(),
         "tokens": principal.tokens.len(),
@@ -30,9 +33,10 @@ fn described(principal: &Principal) -> Value {
 }
 
 /// The audit record for `by`'s change to the table `before`. Earlier records show each principal's
-/// previous state.
+/// previous state. `quorate access copy` reads these records.
 pub(super) fn record(
     by: &str,
+    origin: Option<&AccessOrigin>,
     before: &Table,
     changes: &[(PrincipalName, Option<Principal>)],
     enforced: bool,
@@ -41,16 +45,23 @@ pub(super) fn record(
     let change = |(name, new): &(PrincipalName, Option<Principal>)| {
         let mut change = new.as_ref().map_or_else(|| json!({ "removed": true }), described);
         change["principal"] = name.as_str().into();
+        if origin.is_some_and(|origin| origin.own.iter().all(|own| own != name.as_str())) {
+            change["copied"] = true.into();
+        }
         change
     };
-    let text = json!({
+    let mut document = json!({
         "time_ms": now_ms,
         "by": by,
         "enforced": enforced,
         "was_enforced": before.enforced,
         "changes": changes.iter().map(change).collect::<Vec<_>>(),
-    })
-    .to_string();
+    });
+    if let Some(origin) = origin {
+        document["origin"] =
+            json!({ "cluster_id": hex(&origin.cluster_id), "audit_offset": origin.audit_offset });
+    }
+    let text = document.to_string();
     let record = RecordRef { value: text.as_bytes(), ..RecordRef::default() };
     Batch::validate(batch::encode([record]), None).expect("one record is a valid batch")
 }

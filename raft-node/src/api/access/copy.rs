@@ -78,6 +78,7 @@ fn first_table(context: &Context) -> Option<AccessChange> {
         administrators.iter().map(|name| (name.clone(), Some(principal.clone()))).collect();
     let audit = audit::record(
         "the configuration",
+        None,
         &Table::default(),
         &changes,
         true,

@@ -167,7 +167,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         revision: None,
         enforced: table.enforced,
         node_secret: rand::random(),
-        audit: Some(audit::record(&by, &table, &changes, table.enforced, now_ms)),
+        audit: Some(audit::record(&by, None, &table, &changes, table.enforced, now_ms)),
         changes,
     };
     let command = Authorized { command: change.into(), answer: Some };

@@ -154,6 +154,24 @@ fn check_giver(
     Ok(())
 }
 
+/// Later copies trust the origins in the audit log, so only an administrator may state one.
+fn check_origin(
+    table: &Table,
+    caller: &Caller,
+    origin: &wire::AccessOrigin,
+) -> Result<(), ApiError> {
+    if origin.cluster_id.len() != 16 {
+        return Err(ApiError::invalid("the cluster id of an origin has 16 bytes"));
+    }
+    match &caller.principal {
+        Some(name) if !table.principals.get(name).is_some_and(Principal::is_administrator) => {
+            let why = format!("{name} is no administrator, so it can't copy principals");
+            Err(ApiError::of(ErrorKind::NotAllowed, why))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Whether a change only adds tokens, which the groups never check. It may drop expired ones.
 fn only_adds_tokens(
     table: &Table,
@@ -384,7 +402,9 @@ impl Admin {
         let configured = &context.access.settings.administrators;
         check_giver((&table, configured), &caller, &changes, enforced)?;
         let now_ms = context.access.clock.wall_ms();
-        let audit = audit::record(caller.author(), &table, &changes, enforced, now_ms);
+        let origin = request.origin.as_ref();
+        origin.map_or(Ok(()), |origin| check_origin(&table, &caller, origin))?;
+        let audit = audit::record(caller.author(), origin, &table, &changes, enforced, now_ms);
         let allow_partial = request.allow_partial
             || enforced == table.enforced
                 && !changes.is_empty()
