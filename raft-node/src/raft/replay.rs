@@ -2,7 +2,7 @@
 
 use std::io;
 
-use quorate_proto::copy::v1::{Salvaged, Unconfirmed, Voters};
+use quorate_proto::copy::v1::{Salvaged, Unconfirmed, UnconfirmedRemoval, Voters};
 use quorate_state_machine::{
     entry::EntryView,
     store::{ReadView, Store},
@@ -62,6 +62,7 @@ pub async fn whole_log(
         committed_index: committed.0,
         committed_ms: proposed.unwrap_or(by_state).0,
         unconfirmed: unconfirmed(&certain, &all).map_err(io::Error::other)?,
+        removals: removals(&certain, &all).map_err(io::Error::other)?,
     })
 }
 
@@ -152,6 +153,32 @@ fn unconfirmed(certain: &ReadView, all: &ReadView) -> Result<Vec<Unconfirmed>, V
             if end != Some(log.next_offset) {
                 let from_offset = end.unwrap_or(log.start_offset).0;
                 found.push(Unconfirmed { log: log.name.as_str().to_owned(), from_offset });
+            }
+        }
+    }
+}
+
+/// The logs that are trimmed further or deleted in `all`.
+fn removals(certain: &ReadView, all: &ReadView) -> Result<Vec<UnconfirmedRemoval>, ViewError> {
+    let mut found = Vec::new();
+    let mut after = None::<String>;
+    if certain.applied() == all.applied() {
+        return Ok(found);
+    }
+    loop {
+        let logs = certain.list("", after.as_deref(), PAGE)?;
+        let Some(last) = logs.last() else { return Ok(found) };
+        after = Some(last.name.as_str().to_owned());
+        for log in logs {
+            let later = all.log(&log.name)?.filter(|later| later.incarnation == log.incarnation);
+            let start = later.map(|later| later.start_offset);
+            if start != Some(log.start_offset) {
+                found.push(UnconfirmedRemoval {
+                    log: log.name.as_str().to_owned(),
+                    from_offset: log.start_offset.0,
+                    to_offset: start.unwrap_or(log.next_offset).0,
+                    deleted: start.is_none(),
+                });
             }
         }
     }
