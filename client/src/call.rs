@@ -17,7 +17,7 @@ use crate::{
     errors::{Effect, Error, ErrorKind, Result},
     replicas::{self, Fault, Probe, Route},
     retry::{self, Decision, Hints, Safety, Target},
-    runtime,
+    runtime, slow_line,
     transport::{Endpoint, Transport},
     waiting::FailedAttempts,
 };
@@ -162,7 +162,7 @@ impl Client {
         let routed = call.requested.map(|requested| self.routed(log, requested));
         let call = Call { requested: routed.as_deref(), ..call };
         let began = runtime::now();
-        let deadline = began + self.timeout();
+        let mut deadline = began + self.timeout();
         let mut endpoint = match call.requested {
             Some(requested) => self.reader(log, requested, None),
             None => self.writer(log),
@@ -202,6 +202,10 @@ impl Client {
                 Err(error) => error.after_unknown(earlier_unknown, call.producer),
             };
             tracing::debug!(rpc, log, %endpoint, attempt = number, %error, "an attempt failed");
+            // A request may have crossed a slow line only to learn who the leader is.
+            let since_progress = self.shared.transport.since_progress(&endpoint);
+            let later = slow_line::postponed(began, self.timeout(), since_progress);
+            deadline = deadline.max(later.unwrap_or(deadline));
             // `after_unknown` may have changed the effect to unknown. If the doubtful attempt
             // before this one could be repeated, so can this one.
             earlier_unknown |= error.effect() == Effect::Unknown;

@@ -19,6 +19,7 @@ use crate::{
     logs::present,
     retry::Hints,
     runtime::{self, Moment},
+    slow_line,
     transport::{Answers, Endpoint},
     waiting::FailedAttempts,
 };
@@ -145,7 +146,12 @@ impl Feed {
                 }
                 continue;
             };
-            match arrival::next(stream.get(), &mut self.arrival, self.idle).await {
+            let mut next = arrival::next(stream.get(), &mut self.arrival, self.idle).await;
+            if next.is_none() {
+                let since_progress = || self.client.shared.transport.since_progress(&self.endpoint);
+                next = slow_line::overtime(self.idle, since_progress, stream.get().next()).await;
+            }
+            match next {
                 Some(Some(Ok(message))) => {
                     self.came_after = self.arrival.since();
                     // A later header shows that the stream works, as a record does. The first
@@ -283,7 +289,8 @@ async fn begin(
             }
         }
     };
-    runtime::timeout(timeout, began).await.unwrap_or_else(|| {
+    let began = std::pin::pin!(began);
+    slow_line::timeout(timeout, || transport.since_progress(to), began).await.unwrap_or_else(|| {
         let message = format!("no answer within {} ms", timeout.as_millis());
         Err(Error::deadline(crate::Effect::None, message).at(to.as_str()))
     })

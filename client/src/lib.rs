@@ -142,6 +142,7 @@ mod routing;
 mod runtime;
 mod security;
 mod session;
+mod slow_line;
 mod stored;
 pub mod table;
 mod tailer;

@@ -64,3 +64,6 @@ pub const BUILD_VERSION: &str =
 
 /// The header in which a principal with the action `delegate` names the principal that it acts for.
 pub const ACTING_FOR: &str = "quorate-acting-for";
+
+/// A header like `grpc-timeout`, whose time starts when the whole request has arrived.
+pub const TIMEOUT_AFTER_ARRIVAL: &str = "quorate-timeout";

@@ -22,6 +22,7 @@ use tower_service::Service;
 pub use self::secured::Secured;
 use crate::{
     coalesce::Coalesced,
+    line::{Keepalive, Line, Progress},
     renewal::{Renewal, Revocation},
 };
 
@@ -105,6 +106,45 @@ where
     fn call(&mut self, to: Uri) -> Self::Future {
         let connecting = self.0.call(to);
         Box::pin(async move { Ok(TokioIo::new(Coalesced::new(connecting.await?.into_inner()))) })
+    }
+}
+
+impl<C> Coalescing<C> {
+    /// Its connections are also [`Line`]s, which note slow transfers in `progress`.
+    pub fn watching(self, keepalive: Keepalive, progress: Progress) -> Coalescing<Watching<C>> {
+        Coalescing(Watching { connector: self.0, keepalive, progress })
+    }
+}
+
+/// Makes the connections of another connector [`Line`]s.
+#[derive(Clone, Debug)]
+pub struct Watching<C> {
+    connector: C,
+    keepalive: Keepalive,
+    progress: Progress,
+}
+
+impl<C, Io> Service<Uri> for Watching<C>
+where
+    C: Service<Uri, Response = TokioIo<Io>>,
+    C::Future: Send + 'static,
+{
+    type Response = TokioIo<Line<Io>>;
+    type Error = C::Error;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, C::Error>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), C::Error>> {
+        self.connector.poll_ready(cx)
+    }
+
+    fn call(&mut self, to: Uri) -> Self::Future {
+        let connecting = self.connector.call(to);
+        let keepalive = self.keepalive;
+        let progress = self.progress.clone();
+        Box::pin(async move {
+            let connection = connecting.await?.into_inner();
+            Ok(TokioIo::new(Line::of_client(connection, keepalive, progress)))
+        })
     }
 }
 

@@ -8,6 +8,7 @@
 //! - `session`: rustls' settings for both ends of a connection.
 //! - `pinned`: connections to a cluster of which only the authority's hash is known.
 //! - `connector` (feature): connections of gRPC clients; `coalesce` sends their small writes together.
+//! - `line` (with `connector`): tells a slow connection from a dead one.
 //! - `authority` (feature): issues certificates.
 #[cfg(feature = "authority")]
 pub mod authority;
@@ -17,6 +18,8 @@ pub mod coalesce;
 #[cfg(feature = "connector")]
 pub mod connector;
 pub mod identity;
+#[cfg(feature = "connector")]
+pub mod line;
 pub mod material;
 pub mod pinned;
 pub mod renewal;

@@ -116,7 +116,9 @@ impl Copier {
     fn settle_oldest(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             if let Some(mut stream) = self.stream.take() {
-                match answer(stream.answers.get_mut(), &stream.to, SILENCE, Effect::Unknown).await {
+                let transport = &*self.client.shared.transport;
+                let answers = stream.answers.get_mut();
+                match answer(transport, answers, &stream.to, SILENCE, Effect::Unknown).await {
                     Ok(CopyResponse { log_index }) => {
                         self.log_index = self.log_index.max(log_index);
                         self.pending.pop_front();
@@ -138,7 +140,8 @@ impl Copier {
                     let (requests, receiver) = mpsc::unbounded_channel();
                     requests.send(oldest).expect("the receiver is here");
                     let mut answers = transport.copy(&to, receiver, timeout).await?;
-                    let first = answer(&mut answers, &to, timeout, Effect::Unknown).await?;
+                    let first =
+                        answer(&*transport, &mut answers, &to, timeout, Effect::Unknown).await?;
                     Ok((Stream { to, requests, answers: answers.into() }, first.log_index))
                 }
             };

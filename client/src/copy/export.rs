@@ -13,8 +13,8 @@ use crate::{
     consistency::Consistency,
     errors::{Effect, Error, Result},
     logs::present,
-    runtime,
-    transport::{Answers, Endpoint},
+    slow_line,
+    transport::{Answers, Endpoint, Transport},
 };
 
 /// Known logs in one request: about 1 MiB with the longest names.
@@ -35,12 +35,14 @@ pub struct Export {
 
 /// The next answer of a stream on which one is due.
 pub(super) async fn answer<T>(
+    transport: &dyn Transport,
     answers: &mut Answers<T>,
     from: &Endpoint,
     timeout: Duration,
     effect: Effect,
 ) -> Result<T> {
-    let error = match runtime::timeout(timeout, answers.next()).await {
+    let since_progress = || transport.since_progress(from);
+    let error = match slow_line::timeout(timeout, since_progress, answers.next()).await {
         Some(Some(answer)) => return answer,
         Some(None) => Error::broken(effect, "the node ended the stream"),
         None => Error::deadline(effect, format!("no answer within {} ms", timeout.as_millis())),
@@ -56,13 +58,13 @@ impl Client {
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     pub async fn export(&self, open: Open, known: Vec<KnownLog>) -> Result<Export> {
         let (route, any) = (super::route_to(open.group), Consistency::eventual());
-        let attempt = |transport: std::sync::Arc<dyn crate::Transport>, to: Endpoint, timeout| {
+        let attempt = |transport: std::sync::Arc<dyn Transport>, to: Endpoint, timeout| {
             let step = Some(Step::Open(open.clone()));
             async move {
                 let (requests, receiver) = mpsc::unbounded_channel();
                 requests.send(ExportRequest { step }).expect("the receiver is here");
                 let mut answers = transport.export(&to, receiver, timeout).await?;
-                let first = answer(&mut answers, &to, timeout, Effect::None).await?;
+                let first = answer(&*transport, &mut answers, &to, timeout, Effect::None).await?;
                 Ok((requests, answers, present(first.opened, "opened")?))
             }
         };
@@ -105,10 +107,20 @@ impl Export {
     /// # Errors
     /// The node can't be reached, can't prove a view, or refuses the caller.
     pub async fn next(&mut self) -> Result<ExportResponse> {
-        let next = answer(self.answers.get_mut(), &self.endpoint, SILENCE, Effect::None).await;
+        self.next_within(SILENCE).await
+    }
+
+    /// Like [`Self::next`], with another limit for the time in which nothing arrives.
+    ///
+    /// # Errors
+    /// Those of [`Self::next`]; [`Deadline`](crate::ErrorKind::Deadline) after that time.
+    pub async fn next_within(&mut self, silence: Duration) -> Result<ExportResponse> {
+        let transport = &*self.client.shared.transport;
+        let answers = self.answers.get_mut();
+        let next = answer(transport, answers, &self.endpoint, silence, Effect::None).await;
         // So that the next export goes to another replica.
         next.inspect_err(|error| {
-            self.client.blame(&self.endpoint, &Consistency::eventual(), error, SILENCE);
+            self.client.blame(&self.endpoint, &Consistency::eventual(), error, silence);
         })
     }
 }

@@ -16,6 +16,7 @@ use crate::{
     errors::{Effect, Error, ErrorKind, Result},
     retry::{self, Hints},
     runtime::{self, Instant, Moment},
+    slow_line,
     transport::Endpoint,
 };
 
@@ -35,6 +36,8 @@ pub(super) struct Connection {
     copies_missing: Option<Error>,
     /// The last answer, or the last request while no answer was due.
     alive: Instant,
+    /// No append times out before this, because a slow transfer has advanced.
+    delivery_postponed: Instant,
     /// The last answer of the log.
     pub(super) answered: Moment,
 }
@@ -49,6 +52,7 @@ impl Connection {
             hints: Hints::default(),
             copies_missing: None,
             alive: runtime::now(),
+            delivery_postponed: runtime::now(),
             answered: Moment::now(),
         }
     }
@@ -251,7 +255,8 @@ impl Driver {
     }
 
     pub(super) fn next_timer(&self, connection: &Connection) -> (Instant, Timer) {
-        let delivery = self.window.oldest().map(|at| (at + self.delivery_timeout, Timer::Delivery));
+        let due = self.window.oldest().map(|at| at + self.delivery_timeout);
+        let delivery = due.map(|due| (due.max(connection.delivery_postponed), Timer::Delivery));
         let quiet = match (&connection.link, self.window.is_idle()) {
             (Link::Open(..) | Link::Opening(..), true) => {
                 Some((connection.alive + IDLE, Timer::Idle))
@@ -265,6 +270,12 @@ impl Driver {
         [delivery, quiet].into_iter().flatten().fold(far, |a, b| if b.0 < a.0 { b } else { a })
     }
 
+    /// When a timer of length `limit` ends instead of now, if a slow transfer is advancing.
+    fn postponed(&self, connection: &Connection, limit: Duration) -> Option<Instant> {
+        let since_progress = self.client.shared.transport.since_progress(&connection.endpoint);
+        slow_line::postponed(self.window.oldest()?, limit, since_progress)
+    }
+
     pub(super) fn on_timer(&mut self, connection: &mut Connection, why: Timer) -> Result<()> {
         match why {
             Timer::Nothing => Ok(()),
@@ -274,6 +285,10 @@ impl Driver {
             }
             Timer::Silence => {
                 let silence = self.answer_timeout(connection);
+                if let Some(later) = self.postponed(connection, silence) {
+                    connection.alive = later - silence;
+                    return Ok(());
+                }
                 connection.silences += 1;
                 let message = format!("no answer for {} ms", silence.as_millis());
                 let error = Error::broken(Effect::Unknown, message);
@@ -282,6 +297,10 @@ impl Driver {
             Timer::Delivery => {
                 if let Some(error) = connection.copies_missing.take() {
                     return Err(self.window.give_up_on_copies(error));
+                }
+                if let Some(later) = self.postponed(connection, self.delivery_timeout) {
+                    connection.delivery_postponed = later;
+                    return Ok(());
                 }
                 let message = format!(
                     "an append was not acknowledged within {} s; the producer stops, because \

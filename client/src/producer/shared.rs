@@ -14,6 +14,7 @@ use crate::{
     client::Client,
     errors::{Effect, Error, ErrorKind, Result},
     runtime::{self, Instant},
+    slow_line,
     table::MAX_TABLE_KEY_BYTES,
 };
 
@@ -115,12 +116,19 @@ impl Client {
                 return Box::pin(self.append_alone(log, batch, deadline)).await;
             }
             let mut admitted = false;
-            let appended = async {
-                let ticket = producer.submit(batch.clone(), false, began, None).await?;
-                admitted = true;
-                ticket.await
+            let answer = {
+                let mut appended = std::pin::pin!(async {
+                    let ticket = producer.submit(batch.clone(), false, began, None).await?;
+                    admitted = true;
+                    ticket.await
+                });
+                let since_progress = || self.shared.transport.since_progress(&self.writer(log));
+                match runtime::timeout_at(deadline, appended.as_mut()).await {
+                    None => slow_line::overtime(self.timeout(), since_progress, appended).await,
+                    answer => answer,
+                }
             };
-            let error = match runtime::timeout_at(deadline, appended).await {
+            let error = match answer {
                 Some(Ok(appended)) => return Ok(appended),
                 Some(Err(error)) => error,
                 None if admitted => {

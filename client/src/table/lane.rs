@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     errors::{Effect, Error, ErrorKind, Result},
-    runtime,
+    runtime, slow_line,
     transport::{Endpoint, Transport},
 };
 
@@ -70,11 +70,18 @@ impl Lanes {
         request: wire::AppendRequest,
         timeout: Duration,
     ) -> impl Future<Output = Result<wire::AppendResponse>> + use<> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, mut answer) = oneshot::channel();
         self.send(transport, to, table, (request, reply));
         let (to, deadline) = (to.clone(), runtime::now() + timeout);
+        let transport = transport.clone();
         async move {
-            let error = match runtime::timeout_at(deadline, answer).await {
+            let answer = match runtime::timeout_at(deadline, &mut answer).await {
+                None => {
+                    slow_line::overtime(timeout, || transport.since_progress(&to), answer).await
+                }
+                answer => answer,
+            };
+            let error = match answer {
                 Some(Ok(Ok(appended))) => return Ok(appended),
                 Some(Ok(Err(error))) => error,
                 Some(Err(_)) => broken("the stream ended before the answer to this write"),
@@ -158,6 +165,9 @@ impl Driver {
                 }
                 () = runtime::sleep_until(alive + QUIET) => match self.unanswered.is_empty() {
                     true => self.queue.close(),
+                    false if transport.since_progress(to).is_some_and(|since| since < QUIET) => {
+                        alive = runtime::now();
+                    }
                     false => return Err(broken("the node has stopped answering writes")),
                 },
             }

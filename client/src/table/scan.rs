@@ -14,8 +14,8 @@ use crate::{
     errors::{Effect, Error, ErrorKind, Result},
     logs::present,
     position::Position,
-    runtime,
     session::Reading,
+    slow_line,
     transport::{Answers, Endpoint, Transport},
 };
 
@@ -137,7 +137,8 @@ impl Scan {
             client.learn_level(log, reading.required(), &header);
             reading.answered(&header);
             let (answers, rows) = (Ok(Some(answers.into())), rows.into_iter());
-            Ok(Scanner { answers, rows, header, endpoint })
+            let transport = client.shared.transport.clone();
+            Ok(Scanner { answers, rows, header, endpoint, transport })
         })
     }
 }
@@ -162,7 +163,9 @@ async fn begin(
         required.check(first.header.as_mut())?;
         Ok((answers, present(first.header, "header")?, Row::all_from_wire(first.rows)?))
     };
-    let began = runtime::timeout(timeout, began).await.unwrap_or_else(|| Err(silent(timeout)));
+    let began = std::pin::pin!(began);
+    let began = slow_line::timeout(timeout, || transport.since_progress(&to), began).await;
+    let began = began.unwrap_or_else(|| Err(silent(timeout)));
     began.map_err(|error| error.at(to.as_str()))
 }
 
@@ -182,6 +185,7 @@ pub struct Scanner {
     rows: std::vec::IntoIter<Row>,
     header: ReadHeader,
     endpoint: Endpoint,
+    transport: Arc<dyn Transport>,
 }
 
 impl Scanner {
@@ -246,7 +250,8 @@ impl Scanner {
             let Some(answers) = self.answers.as_mut().map_err(|error| error.clone())? else {
                 break;
             };
-            let message = runtime::timeout(IDLE, answers.get_mut().next()).await;
+            let since_progress = || self.transport.since_progress(&self.endpoint);
+            let message = slow_line::timeout(IDLE, since_progress, answers.get_mut().next()).await;
             let Some(message) = message.unwrap_or_else(|| Some(Err(silent(IDLE)))) else {
                 self.answers = Ok(None);
                 break;

@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_tls::connector::Coalescing;
+use quorate_tls::{
+    connector::Coalescing,
+    line::{Keepalive, LONGEST_TRANSFER, Progress},
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::Channel;
 
@@ -35,14 +38,16 @@ pub(super) const WATCH_CONNECTIONS: u32 = 4;
 const APPEND_STREAMS: usize = 500;
 
 /// A connection counts as broken if the node does not answer for this long: interval + timeout.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+const KEEPALIVE: Keepalive =
+    Keepalive { interval: Duration::from_secs(5), timeout: Duration::from_secs(2) };
 
 /// What a connection is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Purpose {
     Calls,
     Exports,
+    /// Copies fill the buffers of a slow line, and other calls would wait behind them.
+    Copies,
     /// With a number below [`WATCH_CONNECTIONS`].
     Watches(u32),
 
@@ -64,11 +69,18 @@ pub(super) struct Connections {
     pub(super) security: Security,
     /// Only grows, up to a few for each node.
     open: Mutex<HashMap<(Endpoint, Purpose), Connection>>,
+    /// The connections to a node share their progress, because they share the line.
+    progress: Mutex<HashMap<Endpoint, Progress>>,
 }
 
 impl Connections {
     pub(super) fn new(connect_timeout: Duration, security: Security) -> Self {
-        Self { connect_timeout, security, open: Mutex::default() }
+        Self { connect_timeout, security, open: Mutex::default(), progress: Mutex::default() }
+    }
+
+    pub(super) fn progress(&self, to: &Endpoint) -> Progress {
+        let mut by_node = self.progress.lock().expect("nothing panics while holding it");
+        by_node.entry(to.clone()).or_default().clone()
     }
 
     pub(super) fn for_calls(&self, to: &Endpoint) -> Result<Connection> {
@@ -87,15 +99,16 @@ impl Connections {
             .map_err(|e| Error::invalid(format!("{to} is not the address of a node: {e}")))?
             .initial_stream_window_size(windows * STREAM_WINDOW_BYTES)
             .initial_connection_window_size(windows * CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+            .http2_keep_alive_interval(KEEPALIVE.interval)
+            .keep_alive_timeout(LONGEST_TRANSFER);
+        let progress = self.progress(to);
         let channel = match connector {
             Some(connector) => endpoint
                 .connect_timeout(self.connect_timeout)
-                .connect_with_connector_lazy(Coalescing(connector)),
-            None => {
-                endpoint.connect_with_connector_lazy(Coalescing::plaintext(self.connect_timeout))
-            }
+                .connect_with_connector_lazy(Coalescing(connector).watching(KEEPALIVE, progress)),
+            None => endpoint.connect_with_connector_lazy(
+                Coalescing::plaintext(self.connect_timeout).watching(KEEPALIVE, progress),
+            ),
         };
         let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
         let append_streams = Arc::new(Semaphore::new(APPEND_STREAMS));

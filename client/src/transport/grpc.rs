@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
+use prost::Message;
 use quorate_proto::{
+    TIMEOUT_AFTER_ARRIVAL,
     admin::v1::{self as admin, admin_service_client::AdminServiceClient},
     copy::v1::{self as copy, copy_service_client::CopyServiceClient},
     v1::{self as wire, log_service_client::LogServiceClient, read_answer::Result as Answered},
@@ -22,13 +24,16 @@ use super::{
 };
 use crate::{
     errors::{Effect, Error, ErrorKind, Result},
-    runtime,
     security::{Security, Shown},
+    slow_line,
 };
 
 /// Largest answer that is accepted: much more than the largest batch, so that nodes may raise their
 /// limit.
 const MAX_MESSAGE_BYTES: usize = 32 * 1024 * 1024;
+
+/// A smaller request crosses any usable line within the timeout of an attempt.
+const LARGE_REQUEST_BYTES: usize = 16 * 1024;
 
 /// The default transport: gRPC over HTTP/2, with one connection to each node. A connection is made
 /// when it is first needed, and again after it breaks.
@@ -97,6 +102,31 @@ impl GrpcTransport {
         Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), shown))
     }
 
+    /// Tells the node how long the caller waits. gRPC's own timeout includes the transfer, and the
+    /// libraries at both ends enforce it, so a request that may travel for long has another header.
+    fn timed<T: Message>(&self, to: &Endpoint, message: T, timeout: Duration) -> Request<T> {
+        let may_be_slow = message.encoded_len() >= LARGE_REQUEST_BYTES
+            || self.since_progress(to).is_some_and(|since| since < timeout);
+        let mut request = Request::new(message);
+        request.set_timeout(timeout);
+        if may_be_slow && let Some(value) = request.metadata_mut().remove("grpc-timeout") {
+            request.metadata_mut().insert(TIMEOUT_AFTER_ARRIVAL, value);
+        }
+        request
+    }
+
+    async fn within<T>(
+        &self,
+        to: &Endpoint,
+        timeout: Duration,
+        write: bool,
+        call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    ) -> Result<T> {
+        let call = std::pin::pin!(call);
+        let ended = slow_line::timeout(timeout, || self.since_progress(to), call).await;
+        outcome(to, timeout, write, ended)
+    }
+
     /// Sends a read or a get on the node's lane.
     async fn on_lane(
         &self,
@@ -107,7 +137,8 @@ impl GrpcTransport {
         let Some(lanes) = &self.lanes else { return Ok(None) };
         let shown = self.connections.security.show(to)?;
         let stub = || Ok(self.log_service(to)?.0);
-        let answer = lanes.read((to, &shown), stub, read(), timeout).await;
+        let since_progress = || self.since_progress(to);
+        let answer = lanes.read((to, &shown), stub, read(), timeout, since_progress).await;
         answer.map_err(|error| shown.check_refusal(error))
     }
 
@@ -118,9 +149,8 @@ impl GrpcTransport {
         timeout: Duration,
     ) -> Result<wire::GetKeysResponse> {
         let (mut stub, shown) = self.log_service(to)?;
-        let mut request = Request::new(request);
-        request.set_timeout(timeout);
-        let answer = within(to, timeout, false, stub.get_keys(request)).await;
+        let request = self.timed(to, request, timeout);
+        let answer = self.within(to, timeout, false, stub.get_keys(request)).await;
         answer.map_err(|error| shown.check_refusal(error))
     }
 
@@ -132,7 +162,7 @@ impl GrpcTransport {
     ) -> Result<Answers<wire::ReadResponse>> {
         let (mut stub, shown) = self.log_service(to)?;
         // No timeout in the header, because proxies would apply it to the whole stream.
-        let answers = within(to, timeout, false, stub.read(request)).await;
+        let answers = self.within(to, timeout, false, stub.read(request)).await;
         let answers = answers.map_err(|error| shown.check_refusal(error))?;
         // The messages of a read are large, except for the last one.
         let held_back = self.connections.for_calls(to)?.held_back;
@@ -155,13 +185,14 @@ impl GrpcTransport {
     }
 }
 
-pub(super) async fn within<T>(
+/// The result of a call that had `timeout`. `ended` is `None` if the time ran out.
+pub(super) fn outcome<T>(
     to: &Endpoint,
     timeout: Duration,
     write: bool,
-    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    ended: Option<Result<tonic::Response<T>, Status>>,
 ) -> Result<T> {
-    match runtime::timeout(timeout, call).await {
+    match ended {
         Some(Ok(answer)) => Ok(answer.into_inner()),
         Some(Err(status)) => Err(Error::from_status(&status, write).at(to.as_str())),
         None => {
@@ -188,15 +219,18 @@ macro_rules! grpc_transport {
     ($($name:ident($service:ident, $request:ty) -> $answer:ty, write: $write:literal;)+) => {
         #[async_trait]
         impl Transport for GrpcTransport {
+            fn since_progress(&self, to: &Endpoint) -> Option<Duration> {
+                self.connections.progress(to).age()
+            }
+
             $(async fn $name(
                 &self, to: &Endpoint, request: $request, timeout: Duration,
             ) -> Result<$answer> {
                 let (mut stub, shown) = self.$service(to)?;
-                let mut request = Request::new(request);
-                request.set_timeout(timeout);
+                let request = self.timed(to, request, timeout);
                 // Pinned here, or each enclosing future would hold a copy of it.
                 let call = std::pin::pin!(stub.$name(request));
-                let answer = within(to, timeout, $write, call).await;
+                let answer = self.within(to, timeout, $write, call).await;
                 answer.map_err(|error| shown.check_refusal(error))
             })+
 
@@ -211,7 +245,7 @@ macro_rules! grpc_transport {
                 let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let requests = UnboundedReceiverStream::new(requests);
-                let answers = within(to, timeout, true, stub.append_stream(requests)).await;
+                let answers = self.within(to, timeout, true, stub.append_stream(requests)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, true, answers).inspect(move |_| {
                     let _kept = &permit;
@@ -261,7 +295,7 @@ macro_rules! grpc_transport {
                 timeout: Duration,
             ) -> Result<Answers<wire::ScanTableResponse>> {
                 let (mut stub, shown) = self.log_service(to)?;
-                let answers = within(to, timeout, false, stub.scan_table(request)).await;
+                let answers = self.within(to, timeout, false, stub.scan_table(request)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
                 Ok(receive::queued(to, answers, Some(self.connections.for_calls(to)?.held_back)))
@@ -281,7 +315,7 @@ macro_rules! grpc_transport {
                 let channel = self.connections.for_purpose(to, purpose)?.channel;
                 let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
-                let answers = within(to, timeout, false, stub.tail(request)).await;
+                let answers = self.within(to, timeout, false, stub.tail(request)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
                 Ok(receive::queued(to, answers, None))
@@ -298,7 +332,7 @@ macro_rules! grpc_transport {
                 let mut stub = CopyServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let call = stub.export(UnboundedReceiverStream::new(requests));
-                let answers = within(to, timeout, false, call).await;
+                let answers = self.within(to, timeout, false, call).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 Ok(named(to, false, answers).map_err(move |error| shown.check_refusal(error)).boxed())
             }
@@ -309,9 +343,11 @@ macro_rules! grpc_transport {
                 requests: UnboundedReceiver<copy::CopyRequest>,
                 timeout: Duration,
             ) -> Result<Answers<copy::CopyResponse>> {
-                let (mut stub, shown) = self.copy_service(to)?;
+                let shown = self.connections.security.show(to)?;
+                let channel = self.connections.for_purpose(to, Purpose::Copies)?.channel;
+                let mut stub = CopyServiceClient::new(self.authorized(to, channel, &shown));
                 let call = stub.copy(UnboundedReceiverStream::new(requests));
-                let answers = within(to, timeout, true, call).await;
+                let answers = self.within(to, timeout, true, call).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 Ok(named(to, true, answers).map_err(move |error| shown.check_refusal(error)).boxed())
             }
@@ -323,7 +359,7 @@ macro_rules! grpc_transport {
                 timeout: Duration,
             ) -> Result<Answers<admin::BatchDigestsResponse>> {
                 let (mut stub, _) = self.admin_service(to)?;
-                let answers = within(to, timeout, false, stub.batch_digests(request)).await?;
+                let answers = self.within(to, timeout, false, stub.batch_digests(request)).await?;
                 Ok(named(to, false, answers))
             }
         }

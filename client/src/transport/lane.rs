@@ -23,12 +23,13 @@ use tonic::codegen::http::HeaderValue;
 use super::{
     Answers, Endpoint,
     channel::AuthorizedChannel,
-    grpc::{named, within},
+    grpc::{named, outcome},
 };
 use crate::{
     errors::{Effect, Error, ErrorKind, Result},
     runtime::{self, Instant},
     security::Shown,
+    slow_line,
 };
 
 /// A read is small if it asks for at most this many records or bytes. If its answer is too large
@@ -119,13 +120,14 @@ impl Lanes {
         stub: impl FnOnce() -> Result<LogServiceClient<AuthorizedChannel>>,
         read: wire::TaggedRead,
         timeout: Duration,
+        since_progress: impl Fn() -> Option<Duration>,
     ) -> Result<Outcome> {
         let (reply, answer) = oneshot::channel();
         let queued = QueuedRead { read, until: runtime::now() + timeout, reply };
         if !self.put((to, shown), stub, queued)? {
             return Ok(None);
         }
-        match runtime::timeout(timeout, answer).await {
+        match slow_line::timeout(timeout, since_progress, answer).await {
             Some(Ok(outcome)) => outcome,
             Some(Err(_)) => Err(broken(to)),
             None => {
@@ -214,7 +216,8 @@ impl Driver {
         let sent = requests.send(self.pack());
         debug_assert!(sent.is_ok(), "the receiver exists");
         let taken = tokio_stream::wrappers::UnboundedReceiverStream::new(taken);
-        let opened = within(&self.to, IDLE, false, stub.read_many(taken)).await;
+        let ended = runtime::timeout(IDLE, stub.read_many(taken)).await;
+        let opened = outcome(&self.to, IDLE, false, ended);
         let end = match opened {
             Ok(answers) => {
                 let mut answers = named(&self.to, false, answers);

@@ -31,7 +31,7 @@ pub type Answers<T> = BoxStream<'static, Result<T>>;
 pub type Requests = UnboundedReceiver<wire::AppendStreamRequest>;
 
 /// Calls the RPCs of nodes. Implement it to run a [`Client`](crate::Client) without a network, for
-/// example in a test. Every method has a default that fails with [`ErrorKind::Unsupported`], so
+/// example in a test. Every RPC has a default that fails with [`ErrorKind::Unsupported`], so
 /// implement only the RPCs that you need.
 ///
 /// Each method makes one attempt at the node `to`. `timeout` limits the whole call; for a stream,
@@ -39,6 +39,12 @@ pub type Requests = UnboundedReceiver<wire::AppendStreamRequest>;
 #[async_trait]
 #[allow(unused_variables, reason = "the defaults use no request")]
 pub trait Transport: Send + Sync + 'static {
+    /// How long ago a transfer to or from this node advanced on a line that was too slow for it.
+    /// Timeouts count from then. Default: `None`, which means never.
+    fn since_progress(&self, to: &Endpoint) -> Option<Duration> {
+        None
+    }
+
     /// `LogService.CreateLog`.
     async fn create_log(
         &self,

@@ -215,10 +215,13 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    /// From the `grpc-timeout` header (gRPC over HTTP/2, "Timeout"), or the default.
+    /// From the `grpc-timeout` header (gRPC over HTTP/2, "Timeout"), the one that replaces it on a
+    /// slow line, or the default.
     #[must_use]
     pub fn of(metadata: &MetadataMap) -> Self {
-        let timeout = metadata.get("grpc-timeout").and_then(|v| parse_timeout(v.to_str().ok()?));
+        let header = metadata.get("grpc-timeout");
+        let header = header.or_else(|| metadata.get(quorate_proto::TIMEOUT_AFTER_ARRIVAL));
+        let timeout = header.and_then(|v| parse_timeout(v.to_str().ok()?));
         timeout.map_or_else(Self::default_for_streams, Self::within)
     }
 

@@ -1,5 +1,5 @@
 //! A client's connection that merges small frames ([`super::merge`]) and small writes
-//! ([`quorate_tls::coalesce`]).
+//! ([`quorate_tls::coalesce`]), and survives a slow line ([`quorate_tls::line`]).
 
 use std::{
     io,
@@ -9,13 +9,21 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Poll},
+    time::Duration,
 };
 
-use quorate_tls::coalesce::Coalesced;
+use quorate_tls::{
+    coalesce::Coalesced,
+    line::{Keepalive, Line},
+};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use super::{merge::MergedReads, secure::Peer};
+
+/// Pings on clients' connections, so that dead ones are closed.
+pub const CLIENT_KEEPALIVE: Keepalive =
+    Keepalive { interval: Duration::from_secs(20), timeout: Duration::from_secs(10) };
 
 /// Counts the streams of a connection whose requests the node isn't currently reading. While there
 /// are any, small frames are delayed a little, so that they can be merged.
@@ -40,7 +48,7 @@ impl Backlog {
 }
 
 pub struct ClientConnection<C> {
-    connection: Coalesced<C>,
+    connection: Coalesced<Line<C>>,
     pub(super) reads: MergedReads,
 }
 
@@ -48,11 +56,12 @@ impl<C> ClientConnection<C> {
     /// On top of `connection`.
     #[must_use]
     pub fn new(connection: C) -> Self {
-        Self { connection: Coalesced::new(connection), reads: MergedReads::default() }
+        let line = Line::of_server(connection, CLIENT_KEEPALIVE);
+        Self { connection: Coalesced::new(line), reads: MergedReads::default() }
     }
 }
 
-impl<C: AsyncRead + Unpin> AsyncRead for ClientConnection<C> {
+impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientConnection<C> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -101,7 +110,7 @@ impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
     fn connect_info(&self) -> ClientInfo {
         ClientInfo {
             backlog: self.reads.backlog.clone(),
-            peer: self.connection.get_ref().connect_info(),
+            peer: self.connection.get_ref().get_ref().connect_info(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The node's listeners: peers, clients and operators (gRPC), HTTP.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::TryStreamExt;
 use quorate_proto::{
@@ -27,7 +27,7 @@ use crate::{
     },
     config::Config,
     connections::{
-        Acceptor, ClientConnection, Protocol,
+        Acceptor, CLIENT_KEEPALIVE, ClientConnection, Protocol,
         descriptors::{self, Shares},
     },
     listen::{Port, ReservedPorts},
@@ -43,10 +43,6 @@ const FRAME_BYTES: u32 = 256 * 1024;
 /// producer could send no more than that in one round trip.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-
-/// Pings on clients' connections, so that dead ones are closed.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection is closed when more requests than this are reset before the node has seen them. If
 /// the node pauses, all requests that time out meanwhile arrive as such resets. h2's own limit of
@@ -156,8 +152,8 @@ pub(super) fn client_server(config: &Config) -> Server {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)
         .max_concurrent_streams(config.limits.streams_per_connection)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_keepalive_interval(Some(CLIENT_KEEPALIVE.interval))
+        .http2_keepalive_timeout(Some(quorate_tls::line::LONGEST_TRANSFER))
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
 }
 

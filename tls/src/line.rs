@@ -1,0 +1,251 @@
+//! Tells a slow line from a dead one, in nodes and in the SDK.
+//!
+//! A sender can't see its own progress, because the buffers of sockets and proxies accept megabytes
+//! at once. Its pings wait behind those bytes too. But the receiver can: on a saturated line, it
+//! spends most of its time waiting for the rest of a frame. While that is so, it sends *reports*:
+//! empty frames of an extension type, which other implementations ignore (RFC 9113, 5.5). A line
+//! that keeps up carries no reports.
+//!
+//! Both ends note this [`Progress`], from which timeouts count. The HTTP/2 library still sends the
+//! pings, but a [`Line`] decides when the other end is dead, and accepts any byte as a sign of life.
+
+mod frames;
+mod meter;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    sync::{Arc, Mutex},
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Instant, Sleep, sleep},
+};
+
+use self::{
+    frames::{Frames, REPORT},
+    meter::Meter,
+};
+
+/// Progress delays no timeout by more than this. It is also the HTTP/2 library's limit for a ping.
+pub const LONGEST_TRANSFER: Duration = Duration::from_secs(60 * 60);
+
+/// When a slow transfer last advanced, in either direction. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Progress(Arc<Mutex<Option<Instant>>>);
+
+impl Progress {
+    /// How long ago that was. `None` if no transfer has been slow.
+    #[must_use]
+    pub fn age(&self) -> Option<Duration> {
+        self.0.lock().expect("nothing panics while holding it").map(|at| at.elapsed())
+    }
+
+    fn note(&self) {
+        *self.0.lock().expect("nothing panics while holding it") = Some(Instant::now());
+    }
+}
+
+/// A connection is dead if the other end is silent for the sum of both times.
+#[derive(Clone, Copy, Debug)]
+pub struct Keepalive {
+    /// The HTTP/2 library sends a ping after this much silence.
+    pub interval: Duration,
+    /// How long the other end may stay silent after the ping.
+    pub timeout: Duration,
+}
+
+/// An HTTP/2 connection that reports slow transfers, and fails when the other end is dead.
+pub struct Line<C> {
+    connection: C,
+    keepalive: Keepalive,
+    progress: Progress,
+    incoming: Frames,
+    outgoing: Frames,
+    meter: Meter,
+    /// The bytes of a report that are still to be written.
+    report: &'static [u8],
+    awaits_pong: bool,
+    /// The last write found the connection's buffer full, so a ping could not be sent either.
+    blocked: bool,
+    /// Runs while a sign of life is due.
+    alarm: Option<Pin<Box<Sleep>>>,
+}
+
+impl<C> Line<C> {
+    /// The client's end of `connection`.
+    pub fn of_client(connection: C, keepalive: Keepalive, progress: Progress) -> Self {
+        Self { outgoing: Frames::after_preface(), ..Self::new(connection, keepalive, progress) }
+    }
+
+    /// The server's end of `connection`.
+    pub fn of_server(connection: C, keepalive: Keepalive) -> Self {
+        let line = Self::new(connection, keepalive, Progress::default());
+        Self { incoming: Frames::after_preface(), ..line }
+    }
+
+    fn new(connection: C, keepalive: Keepalive, progress: Progress) -> Self {
+        Self {
+            connection,
+            keepalive,
+            progress,
+            incoming: Frames::default(),
+            outgoing: Frames::default(),
+            meter: Meter::default(),
+            report: &[],
+            awaits_pong: false,
+            blocked: false,
+            alarm: None,
+        }
+    }
+
+    /// The connection below.
+    pub fn get_ref(&self) -> &C {
+        &self.connection
+    }
+
+    fn longest_silence(&self) -> Duration {
+        self.keepalive.interval + self.keepalive.timeout
+    }
+
+    /// Fails if a sign of life is overdue. Otherwise the task is woken when it would be.
+    fn check_alive(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if !self.awaits_pong && !self.blocked {
+            return Ok(());
+        }
+        let silence = self.longest_silence();
+        let alarm = self.alarm.get_or_insert_with(|| Box::pin(sleep(silence)));
+        match alarm.as_mut().poll(cx) {
+            Poll::Ready(()) => Err(io::Error::new(io::ErrorKind::TimedOut, "keep-alive timed out")),
+            Poll::Pending => Ok(()),
+        }
+    }
+
+    fn received(&mut self, bytes: &[u8]) {
+        self.alarm = None;
+        let seen = self.incoming.advance(bytes);
+        self.awaits_pong &= !seen.pong;
+        let is_slow = self.meter.received(bytes.len());
+        if is_slow || seen.report {
+            self.progress.note();
+        }
+        if is_slow && self.report.is_empty() {
+            self.report = &REPORT;
+        }
+    }
+
+    fn sent(&mut self, bytes: &[u8]) {
+        if self.outgoing.advance(bytes).ping && !self.awaits_pong {
+            self.awaits_pong = true;
+            // The library doesn't count reports, so it also pings an end that was not silent.
+            let is_slow = self.progress.age().is_some_and(|age| age < self.keepalive.interval);
+            let timeout = if is_slow { self.longest_silence() } else { self.keepalive.timeout };
+            self.alarm = Some(Box::pin(sleep(timeout)));
+        }
+    }
+
+    /// Passes on the result of a write or a flush. One that had to wait is a sign of life.
+    fn watch<T>(&mut self, cx: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if poll.is_pending() {
+            self.blocked = true;
+            self.check_alive(cx)?;
+        } else if std::mem::take(&mut self.blocked) {
+            self.alarm = None;
+        }
+        poll
+    }
+}
+
+impl<C: AsyncWrite + Unpin> Line<C> {
+    /// Writes the report that is due, unless that would interrupt a frame.
+    fn poll_report(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.report.is_empty() && self.outgoing.allows_report() {
+            let written = Pin::new(&mut self.connection).poll_write(cx, self.report);
+            let count = ready!(self.watch(cx, written))?;
+            if count == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.report = &self.report[count..];
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Line<C> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        if Pin::new(&mut self.connection).poll_read(cx, buffer)?.is_ready() {
+            self.received(&buffer.filled()[before..]);
+            return Poll::Ready(Ok(()));
+        }
+        if self.incoming.is_within_frame() {
+            self.meter.waits();
+        }
+        if !self.report.is_empty() && self.outgoing.allows_report() {
+            // If the buffer is full, the task is woken to try again.
+            let _flushed = self.as_mut().poll_flush(cx)?;
+        }
+        self.check_alive(cx)?;
+        Poll::Pending
+    }
+}
+
+impl<C: AsyncWrite + Unpin> AsyncWrite for Line<C> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        ready!(this.poll_report(cx))?;
+        let written = Pin::new(&mut this.connection).poll_write(cx, bytes);
+        let count = ready!(this.watch(cx, written))?;
+        this.sent(&bytes[..count]);
+        this.check_alive(cx)?;
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        ready!(this.poll_report(cx))?;
+        let written = Pin::new(&mut this.connection).poll_write_vectored(cx, pieces);
+        let count = ready!(this.watch(cx, written))?;
+        let mut left = count;
+        for piece in pieces {
+            let taken = left.min(piece.len());
+            this.sent(&piece[..taken]);
+            left -= taken;
+        }
+        this.check_alive(cx)?;
+        Poll::Ready(Ok(count))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.connection.is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        ready!(this.poll_report(cx))?;
+        let flushed = Pin::new(&mut this.connection).poll_flush(cx);
+        ready!(this.watch(cx, flushed))?;
+        Poll::Ready(this.check_alive(cx))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_shutdown(cx)
+    }
+}
