@@ -351,11 +351,22 @@ impl Client {
     /// # Errors
     /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
     pub async fn cursors(&self, log: &str) -> Result<Vec<CursorInfo>> {
+        self.cursors_with(log, &Consistency::linearizable()).await
+    }
+
+    /// Like [`Self::cursors`], with another consistency than linearizable.
+    ///
+    /// # Errors
+    /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    pub async fn cursors_with(
+        &self,
+        log: &str,
+        consistency: &Consistency,
+    ) -> Result<Vec<CursorInfo>> {
         let mut all = Vec::new();
         let mut page_token = String::new();
         loop {
-            let page =
-                self.describe_cursors(log, "", page_token, &Consistency::linearizable()).await?;
+            let page = self.describe_cursors(log, "", page_token, consistency).await?;
             all.extend(page.cursors);
             if page.next_page.is_empty() {
                 return Ok(all);
@@ -369,8 +380,20 @@ impl Client {
     /// # Errors
     /// [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
     pub async fn cursor(&self, log: &str, cursor: &str) -> Result<CursorInfo> {
-        let found =
-            self.describe_cursors(log, cursor, String::new(), &Consistency::linearizable()).await?;
+        self.cursor_with(log, cursor, &Consistency::linearizable()).await
+    }
+
+    /// Like [`Self::cursor`], with another consistency than linearizable.
+    ///
+    /// # Errors
+    /// [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
+    pub async fn cursor_with(
+        &self,
+        log: &str,
+        cursor: &str,
+        consistency: &Consistency,
+    ) -> Result<CursorInfo> {
+        let found = self.describe_cursors(log, cursor, String::new(), consistency).await?;
         present(found.cursors.into_iter().next(), "cursor")
     }
 

@@ -62,6 +62,12 @@ pub fn is_internal(log: &str) -> bool {
     log.starts_with("_kafka/") || log.starts_with("_quorate/")
 }
 
+/// Whether this log holds the state of one site's Kafka gateways, which no link copies.
+#[must_use]
+pub fn is_site_local(log: &str) -> bool {
+    log.starts_with("_kafka/")
+}
+
 /// The value of one attribute.
 #[must_use]
 pub fn attribute<'a>(log: &'a LogInfo, name: &str) -> Option<&'a str> {

@@ -14,6 +14,7 @@ use quorate_client::{
 use quorate_proto::{
     patterns,
     route::{AUDIT_LOG, Layout},
+    topics::is_site_local,
 };
 
 use crate::{Error, Mirror, Result};
@@ -242,7 +243,8 @@ impl Site {
         loop {
             let response = export.next().await?;
             let infos = response.changes.into_iter().filter_map(|change| change.state?.info);
-            logs.extend(infos.filter(|info| info.name != AUDIT_LOG));
+            let is_own = |log: &LogInfo| is_site_local(&log.name) && log.mirror.is_empty();
+            logs.extend(infos.filter(|info| info.name != AUDIT_LOG && !is_own(info)));
             if let Some(end) = response.end {
                 return Ok((logs, end));
             }

@@ -11,7 +11,7 @@ use super::session::Session;
 use crate::{
     attributes,
     keys::{self, Key},
-    mirror::LinkKey,
+    mirror::{LinkKey, site_local::is_site_local},
     topic,
     types::LogName,
     values::LogMeta,
@@ -35,19 +35,32 @@ impl<V: View> Session<'_, V> {
         Ok(rows)
     }
 
-    /// The logs of a link, sorted by name.
-    pub(crate) fn logs_of(&mut self, link: &LinkKey) -> Result<Vec<(LogName, LogMeta)>, ViewError> {
+    /// The names of the group's logs with these prefixes, and any others that the batch has used.
+    pub(crate) fn names_around<'p>(
+        &self,
+        prefixes: impl Iterator<Item = &'p str>,
+    ) -> Result<BTreeSet<LogName>, ViewError> {
         let mut names: BTreeSet<LogName> = self.loaded_logs().cloned().collect();
-        for pattern in &link.patterns {
-            let prefix = pattern.trim_end_matches('*').trim_end_matches(topic::SUFFIX);
+        for prefix in prefixes {
             for key in self.scan(&keys::log(prefix), &keys::after_logs(prefix))?.keys() {
                 let name = keys::parse_log(key).ok().and_then(|name| LogName::new(name).ok());
                 names
                     .insert(name.ok_or_else(|| ViewError::corrupt("the key of a log", "no name"))?);
             }
         }
+        names.retain(|name| self.group.owns(name.as_str()));
+        Ok(names)
+    }
+
+    /// The logs of a link, sorted by name.
+    pub(crate) fn logs_of(&mut self, link: &LinkKey) -> Result<Vec<(LogName, LogMeta)>, ViewError> {
+        let patterns = link.patterns.iter();
+        let prefixes =
+            patterns.map(|text| text.trim_end_matches('*').trim_end_matches(topic::SUFFIX));
+        let mut names = self.names_around(prefixes)?;
+        let level = self.group.level;
         let mut logs = Vec::new();
-        names.retain(|name| link.covers(name.as_str()) && self.group.owns(name.as_str()));
+        names.retain(|name| link.covers(name.as_str()) && !is_site_local(level, name.as_str()));
         for name in names {
             let Some(log) = self.log(name.as_str())?.cloned() else { continue };
             let is_copy = log.mirroring.copy.as_ref().is_some_and(|copy| copy.link == link.name);

@@ -137,6 +137,7 @@ impl Replicated for RaiseLevel {
             (group.level, group.version) = (level, version.to_owned());
         }
         ties::record::begin(session, earlier_level)?;
+        crate::mirror::site_local::release_copies(session, earlier_level)?;
         Ok(Done::accepted(None, session.group.level))
     }
 }

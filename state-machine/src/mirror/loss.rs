@@ -89,6 +89,8 @@ pub(crate) fn check<'a, V: View>(
     session: &mut Session<'_, V>,
     logs: impl Iterator<Item = &'a str> + Clone,
 ) -> Result<Result<Bounds, Refused>, ViewError> {
+    let level = session.group.level;
+    let logs = logs.filter(move |log| !super::site_local::is_site_local(level, log));
     let unrelated = unrelated(session, logs.clone())?;
     let belongs = |link: &Link, log: &str| {
         link.key.covers(log) && (!unrelated.contains(&log) || link.key.reserves(log))

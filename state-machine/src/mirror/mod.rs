@@ -6,12 +6,14 @@
 //! - `link`: a link and its row; `commands`: the two commands.
 //! - `roles`: creating a link, and changing the writing site.
 //! - `update`: applying a source's changes to copies.
+//! - `site_local`: the logs that belong to no link.
 //! - `loss`: the bound on what a source may have that its mirror lacks.
 
 pub(crate) mod commands;
 pub(crate) mod link;
 pub(crate) mod loss;
 mod roles;
+pub(crate) mod site_local;
 mod update;
 
 pub use self::{
@@ -85,6 +87,9 @@ pub(crate) fn reserved<V: View>(
     name: &str,
     attributes: Option<&Attributes>,
 ) -> Result<Option<Refused>, ViewError> {
+    if site_local::is_site_local(session.group.level, name) {
+        return Ok(None);
+    }
     let belongs = |link: &Link| link.key.reserves(name) || topic::is_marked(attributes);
     let link = session.links()?.iter().find(|link| link.copies(name) && belongs(link));
     Ok(link.map(|link| Refused::Mirrored { log: owned(name), link: link.key.name.clone() }))

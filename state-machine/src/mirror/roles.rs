@@ -217,7 +217,7 @@ fn seal<V: View>(session: &mut Session<'_, V>, link: &Link) -> Result<(), ViewEr
 }
 
 /// Makes a copy an ordinary log, whose retention is in force.
-fn open<V: View>(
+pub(super) fn open<V: View>(
     session: &mut Session<'_, V>,
     name: &LogName,
     mut log: LogMeta,

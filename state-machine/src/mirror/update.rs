@@ -87,6 +87,10 @@ pub(super) fn apply<V: View>(
         if !names.insert(&update.name) {
             return Ok(Done::refused(None, Refused::DuplicateLog(update.name.clone())));
         }
+        // A source of an earlier release still exports these logs.
+        if super::site_local::is_site_local(session.group.level, update.name.as_str()) {
+            continue;
+        }
         match check(session, link, update)? {
             Ok(checked) => all.push(checked),
             Err(refused) => return Ok(Done::refused(None, refused)),

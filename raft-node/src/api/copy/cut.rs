@@ -75,11 +75,20 @@ impl Known {
     fn matches(&self, name: &LogName) -> bool {
         self.patterns.iter().any(|pattern| pattern.contain(name.as_str()))
             && !(self.for_link && name.as_str() == AUDIT_LOG)
+            && !self.stays_here(name)
+    }
+
+    fn stays_here(&self, name: &LogName) -> bool {
+        self.for_link && quorate_proto::topics::is_site_local(name.as_str())
     }
 
     pub(super) fn add(&mut self, logs: Vec<KnownLog>) -> Result<(), ApiError> {
         for log in logs {
             let name = LogName::new(&log.name)?;
+            // A mirror of an earlier release has copies of these logs.
+            if self.stays_here(&name) {
+                continue;
+            }
             if !self.matches(&name) {
                 return Err(ApiError::invalid(format!("known log {name:?} matches no pattern")));
             }

@@ -53,6 +53,9 @@ fn origin_in(
         let link = log.mirroring.copy.as_ref().map(|copy| copy.link.clone());
         return Ok((origin_of(context, group, applied, log), link));
     }
+    if quorate_proto::topics::is_site_local(name.as_str()) {
+        return Ok((Origin::Here, None));
+    }
     let Some(link) = state.links()?.into_iter().find(|link| link.copies(name.as_str())) else {
         return Ok((Origin::Here, None));
     };
