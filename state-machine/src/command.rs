@@ -20,7 +20,7 @@ use crate::{
 pub use crate::{
     access::{commands::*, storage::SetStoredElsewhere},
     append::commands::*,
-    archive::commands::*,
+    archive::{commands::*, standing::HoldNewLogs},
     attributes::commands::*,
     copy::commands::*,
     cursor::{commands::*, commit::CommitCursor},
@@ -252,7 +252,7 @@ commands! {
     SetCleanup, Compact,
     SetTableLimits, ExpireRows, DeleteRows, SetAttributes,
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
-    CopyLogs, ReportArchive, SetArchiveReads,
+    CopyLogs, ReportArchive, HoldNewLogs, SetArchiveReads,
     ChangeLink, MirrorLogs,
     MarkDigest, Seal, RaiseLevel, Split,
     SetPlacement, MirrorTies, SetStoredElsewhere,

@@ -23,6 +23,7 @@
 //! | stored   | `U` 0, name of a principal                                      | the same in other groups     |
 //! | copied   | `I` incarnation of a copy, also after its deletion              | empty                        |
 //! | archives | `K`                                                             | archivers' reports           |
+//! | archives | `K` 0                                                           | their holds for new logs     |
 //! | links    | `M`                                                             | all [`crate::mirror::Link`]s |
 //! | lane     | `W` id of a link, lane                                          | run and sequence; or unconfirmed appends |
 //! | fork     | `F` name of a log                                               | [`crate::mirror::Fork`]      |
@@ -270,6 +271,12 @@ pub fn copied(incarnation: Incarnation) -> Key {
 #[must_use]
 pub fn archives() -> Key {
     key(ARCHIVES, [])
+}
+
+/// Key of the archives' holds for new logs.
+#[must_use]
+pub fn standing_holds() -> Key {
+    key(ARCHIVES, [0])
 }
 
 /// Key of the row about the latest atomic step across routing keys.

@@ -431,8 +431,15 @@ fn reports_replace_each_other_and_are_limited() {
         gaps,
         damaged: true,
         partial_topics: 0,
+        unverified: false,
+        holds_nothing: false,
+        scope: Default::default(),
     };
-    let by = |n: usize, report| ReportArchive { name: id(&format!("a{n:02}")).name, report };
+    let by = |n: usize, report| ReportArchive {
+        name: id(&format!("a{n:02}")).name,
+        report,
+        scope: Default::default(),
+    };
     (0..MAX_ARCHIVES).for_each(|n| drop(group.ok(by(n, Some(report(0))))));
     assert!(matches!(group.run(by(99, Some(report(0)))), Err(Refused::TooManyArchives { .. })));
     group.ok(by(1, Some(report(7))));

@@ -1,6 +1,7 @@
 //! Copies of logs, for archivers, restores and mirrors: [`Client::export`] gives consistent cuts of a group, and
 //! [`Client::copier`] writes them into another cluster. `copy.proto` documents the messages.
 
+mod archives;
 mod copier;
 mod expiry;
 mod export;
@@ -11,17 +12,14 @@ pub use quorate_proto::{
     copy::v1::{
         ArchiveReport, BeginCopy, ChangeLinkResponse, Confirm, CopyRequest, CreateLink,
         CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, ExtendLink,
-        FinishCopy, Fork, KnownLog, LinkKey, LinkLimits, ListLinksResponse, LogChange, LogCopy,
-        LogState, LogUpdate, MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse,
-        ProvenGroup, Rows, Salvaged, StartRun, Unconfirmed, Voters, change_link_request::Change,
+        FinishCopy, Fork, HoldNewLogsRequest, HoldingArchive, InspectRequest, InspectResponse,
+        KnownLog, LinkKey, LinkLimits, ListLinksResponse, LogChange, LogCopy, LogState, LogUpdate,
+        MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse, ProvenGroup, Rows,
+        Salvaged, StartRun, Unconfirmed, Voters, change_link_request::Change,
     },
     v1::{Row, TableLimits},
 };
-use quorate_proto::{
-    copy::v1::{ReportArchiveRequest, SetArchiveReadsRequest},
-    route::AUDIT_LOG,
-    v1::StoredBatch,
-};
+use quorate_proto::{copy::v1::SetArchiveReadsRequest, v1::StoredBatch};
 
 pub use self::{copier::Copier, export::Export};
 use crate::{
@@ -56,10 +54,7 @@ impl Client {
     /// # Errors
     /// [`NotAllowed`](crate::ErrorKind::NotAllowed) without `configure` on all logs.
     pub async fn report_archive(&self, name: &str, report: Option<ArchiveReport>) -> Result<()> {
-        let request = ReportArchiveRequest { name: name.to_owned(), report };
-        // Reports go to the leader of group 0, which is the audit log's.
-        let call = Call::write("ReportArchive", AUDIT_LOG, Safety::Repeatable);
-        self.call(call, rpc!(report_archive, request)).await.map(drop)
+        self.report_archive_of(name, &[], report).await
     }
 
     /// Sets whether reads below a log's start offset are served from the archive.

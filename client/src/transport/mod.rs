@@ -336,6 +336,26 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "report_archive"))
     }
 
+    /// `CopyService.HoldNewLogs`.
+    async fn hold_new_logs(
+        &self,
+        to: &Endpoint,
+        request: copy::HoldNewLogsRequest,
+        timeout: Duration,
+    ) -> Result<copy::HoldNewLogsResponse> {
+        Err(unsupported(to, "hold_new_logs"))
+    }
+
+    /// `CopyService.Inspect`.
+    async fn inspect(
+        &self,
+        to: &Endpoint,
+        request: copy::InspectRequest,
+        timeout: Duration,
+    ) -> Result<copy::InspectResponse> {
+        Err(unsupported(to, "inspect"))
+    }
+
     /// `CopyService.SetArchiveReads`.
     async fn set_archive_reads(
         &self,
@@ -604,6 +624,8 @@ macro_rules! unary_rpcs {
             commit_cursor(log_service, wire::CommitCursorRequest) -> wire::CommitCursorResponse, write: true;
             delete_cursor(log_service, wire::DeleteCursorRequest) -> wire::DeleteCursorResponse, write: true;
             report_archive(copy_service, copy::ReportArchiveRequest) -> copy::ReportArchiveResponse, write: true;
+            hold_new_logs(copy_service, copy::HoldNewLogsRequest) -> copy::HoldNewLogsResponse, write: true;
+            inspect(copy_service, copy::InspectRequest) -> copy::InspectResponse, write: false;
             set_archive_reads(copy_service, copy::SetArchiveReadsRequest) -> copy::SetArchiveReadsResponse, write: true;
             change_link(copy_service, copy::ChangeLinkRequest) -> copy::ChangeLinkResponse, write: true;
             list_links(copy_service, copy::ListLinksRequest) -> copy::ListLinksResponse, write: false;

@@ -102,6 +102,12 @@ alarms! {
     ArchivePartial: "archive_partial" false 0
         "An archive covers only some partitions of a topic."
         "`quorate archive status URL` names the topic, and prints the command that extends the archive.";
+    ArchiveUnverified: "archive_unverified" false 0
+        "The archiver keeps failing to read back what it has stored, so a restore may fail too."
+        "`quorate archive status URL` shows the error. Check the permission to read objects, and rules that move them to cold storage.";
+    ArchiveForgotten: "archive_forgotten" false 0
+        "An archive without `--alarm-after` holds records back from retention, but has not run for 26 hours, or three newer ones have the same logs."
+        "If the archive is retired, run `quorate archive forget NAME`. Otherwise run its archiver, and state its schedule with `--alarm-after`.";
     DiskFilling: "disk_filling" false 0
         "The data disk has less than 10 % and less than 20 GiB free."
         "Set a retention on logs, trim them, or enlarge the disk.";
@@ -142,6 +148,8 @@ impl AlarmKind {
                 | Self::LinkBehind
                 | Self::ArchiveBehind
                 | Self::ArchiveGap
+                | Self::ArchiveUnverified
+                | Self::ArchiveForgotten
                 | Self::ArchivePartial
                 | Self::LinkPartial
                 | Self::ArchiveDamaged

@@ -9,6 +9,13 @@ use serde::Serialize;
 use super::alarm::AlarmKind;
 use crate::raft::group::{Group, Role};
 
+/// Holds without a limit on their exposure count as forgotten after this time, which a nightly run
+/// doesn't reach.
+const FORGOTTEN_AFTER_MS: u64 = 26 * 3_600_000;
+/// So they do once this many such archives of the same logs are newer: each run then seems to begin
+/// another archive.
+const SUPERSEDED_BY: usize = 3;
+
 /// An archive at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Archive {
@@ -23,6 +30,12 @@ pub struct Archive {
     pub damaged: bool,
     /// Topics of which it covers only some partitions.
     pub partial_topics: u64,
+    /// The archiver can't read it back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unverified: bool,
+    /// It may hold records back, and no archiver seems to move its holds.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub forgotten: bool,
 }
 
 impl Archive {
@@ -35,6 +48,8 @@ impl Archive {
             gaps: report.gaps,
             damaged: report.damaged,
             partial_topics: report.partial_topics,
+            unverified: report.unverified,
+            forgotten: false,
         }
     }
 
@@ -55,18 +70,44 @@ impl Archive {
         (self.partial_topics > 0).then(|| "covers only some partitions of a topic".to_owned())
     }
 
+    fn unreadable(&self) -> Option<String> {
+        self.unverified.then(|| "can't be read back".to_owned())
+    }
+
+    fn abandoned(&self) -> Option<String> {
+        let age = rounded(self.exposure_ms);
+        self.forgotten.then(|| format!("last ran {age} ago, and holds newer records back"))
+    }
+
     fn damage(&self) -> Option<String> {
         self.damaged.then(|| "is damaged".to_owned())
     }
+}
+
+/// An archive that has a limit raises `archive_behind` instead.
+fn is_forgotten<'a>(report: &Report, all: impl Iterator<Item = &'a Report>, now_ms: u64) -> bool {
+    let newer = all.filter(|other| {
+        other.max_exposure_ms == 0
+            && other.scope == report.scope
+            && other.complete_until > report.complete_until
+    });
+    let is_old = now_ms.saturating_sub(report.complete_until.0) > FORGOTTEN_AFTER_MS;
+    !report.holds_nothing
+        && report.max_exposure_ms == 0
+        && (is_old || newer.count() >= SUPERSEDED_BY)
 }
 
 /// The archives that this replica of group 0 knows. Reads from the disk.
 #[must_use]
 pub fn known(first: &Group, now_ms: u64) -> Vec<Archive> {
     match first.view().and_then(|view| view.archives()) {
-        Ok(all) => {
-            all.iter().map(|(name, report)| Archive::of(name.as_str(), report, now_ms)).collect()
-        }
+        Ok(all) => all
+            .iter()
+            .map(|(name, report)| Archive {
+                forgotten: is_forgotten(report, all.iter().map(|(_, other)| other), now_ms),
+                ..Archive::of(name.as_str(), report, now_ms)
+            })
+            .collect(),
         Err(error) => {
             tracing::error!(%error, "can't read the reports of the archives");
             Vec::new()
@@ -93,6 +134,8 @@ pub(super) fn alarms(archives: &[Archive]) -> impl Iterator<Item = (AlarmKind, S
         alarm(AlarmKind::ArchiveGap, Archive::incomplete),
         alarm(AlarmKind::ArchiveDamaged, Archive::damage),
         alarm(AlarmKind::ArchivePartial, Archive::partial),
+        alarm(AlarmKind::ArchiveUnverified, Archive::unreadable),
+        alarm(AlarmKind::ArchiveForgotten, Archive::abandoned),
     ];
     all.into_iter().flatten()
 }
@@ -115,7 +158,17 @@ mod tests {
 
     fn report(max_exposure_ms: u64, gaps: u64, damaged: bool) -> Report {
         let (location, complete_until) = ("s3://private".into(), TimestampMs(1_000_000));
-        Report { location, complete_until, max_exposure_ms, gaps, damaged, partial_topics: 0 }
+        Report {
+            location,
+            complete_until,
+            max_exposure_ms,
+            gaps,
+            damaged,
+            partial_topics: 0,
+            unverified: false,
+            holds_nothing: false,
+            scope: Default::default(),
+        }
     }
 
     fn texts(archives: &[Archive]) -> Vec<String> {
@@ -144,6 +197,19 @@ mod tests {
                 "archive_damaged: Archive c is damaged.",
             ]
         );
+    }
+
+    #[test]
+    fn holds_without_a_limit_are_forgotten_when_they_are_old_or_superseded() {
+        let once = report(0, 0, false);
+        let due_ms = once.complete_until.0 + FORGOTTEN_AFTER_MS;
+        let alone = |report: &Report, now_ms| is_forgotten(report, std::iter::empty(), now_ms);
+        assert!(!alone(&once, due_ms) && alone(&once, due_ms + 1));
+        assert!(!alone(&report(1, 0, false), u64::MAX));
+        assert!(!alone(&Report { holds_nothing: true, ..once.clone() }, u64::MAX));
+        let newer = Report { complete_until: TimestampMs(due_ms), ..once.clone() };
+        let among = |count| is_forgotten(&once, std::iter::repeat_n(&newer, count), due_ms);
+        assert!(!among(2) && among(3));
     }
 
     #[test]

@@ -72,6 +72,8 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("ListForks", copy::ListForksRequest { link: link(), ..Default::default() }),
         row("Prove", copy::ProveRequest { link: link(), ..Default::default() }),
         row("ReportArchive", copy::ReportArchiveRequest::default()),
+        row("HoldNewLogs", copy::HoldNewLogsRequest::default()),
+        row("Inspect", copy::InspectRequest::default()),
         row("SetArchiveReads", copy::SetArchiveReadsRequest { name: name(), ..Default::default() }),
         row("Status", StatusRequest {}),
         row("Recent", admin::RecentRequest {}),

@@ -1,6 +1,6 @@
 //! The commands about archives.
 
-use super::{FORM, FORM_TOPICS, Report, row};
+use super::{FORM, FORM_LONG, Patterns, Report, row, scope};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -10,17 +10,16 @@ use crate::{
     cursor::CursorName,
     keys,
     level::FormatLevel,
-    limits::MAX_ARCHIVES,
     logs,
-    outcome::{LogDescription, Refused},
+    outcome::LogDescription,
     types::{Incarnation, LogName},
     view::{View, ViewError},
 };
 
 const REPORT: u8 = 28;
 const SET_READS: u8 = 29;
-/// [`REPORT`], with partial topics.
-const REPORT_TOPICS: u8 = 63;
+/// [`REPORT`], with a scope and the long form of a report.
+const REPORT_LONG: u8 = 63;
 
 /// Records an archiver's report. Only group 0 gets these.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,45 +27,52 @@ pub struct ReportArchive {
     pub name: CursorName,
     /// `None` forgets the archive.
     pub report: Option<Report>,
+    /// The logs for which the caller speaks. A report has the same.
+    pub scope: Patterns,
 }
 
 answer!(ReportArchive => ArchiveReported(known: bool));
 
 impl Replicated for ReportArchive {
-    const KINDS: Kinds = &[(REPORT, FormatLevel::COPIES), (REPORT_TOPICS, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[(REPORT, FormatLevel::COPIES), (REPORT_LONG, FormatLevel::SAFEGUARDS)];
 
     fn encode(&self, out: &mut impl Output) {
-        let has_topics = self.report.as_ref().is_some_and(|report| report.form() == FORM_TOPICS);
-        out.push(if has_topics { REPORT_TOPICS } else { REPORT });
+        let is_long = !self.scope.is_empty()
+            || self.report.as_ref().is_some_and(|report| report.form() == FORM_LONG);
+        out.push(if is_long { REPORT_LONG } else { REPORT });
         put_text(out, self.name.as_str());
         out.push(u8::from(self.report.is_some()));
         self.report.iter().for_each(|report| report.encode(out));
+        if is_long {
+            self.scope.encode(out);
+        }
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let name = super::name(input)?;
-        let form = if kind == REPORT_TOPICS { FORM_TOPICS } else { FORM };
-        Ok(Self { name, report: input.flag()?.then(|| Report::read(input, form)).transpose()? })
+        let form = if kind == REPORT_LONG { FORM_LONG } else { FORM };
+        let report = input.flag()?.then(|| Report::read(input, form)).transpose()?;
+        let scope = if kind == REPORT_LONG { Patterns::read(input)? } else { Patterns::default() };
+        Ok(Self { name, report, scope })
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_cluster(Action::Configure)
+        self.scope.permission()
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let stored = session.row(&keys::archives())?;
         let reports = row::decode(stored.as_deref());
         let mut reports = reports.map_err(ViewError::damaged("the row about archives"))?;
-        let before = reports.len();
-        reports.retain(|(name, _)| *name != self.name);
-        let known = reports.len() < before;
-        reports.extend(self.report.clone().map(|report| (self.name.clone(), report)));
-        if reports.len() > MAX_ARCHIVES {
-            return Ok(Done::refused(
-                None,
-                Refused::TooManyArchives { limit: MAX_ARCHIVES as u64 },
-            ));
+        let last =
+            reports.iter().position(|(name, _)| *name == self.name).map(|at| reports.remove(at));
+        let known = last.is_some();
+        let last_scope = last.as_ref().map(|(_, report)| &report.scope);
+        let count = if self.report.is_some() { reports.len() + 1 } else { 0 };
+        if let Some(refused) = scope::refusal(session, context.principal, last_scope, count)? {
+            return Ok(Done::refused(None, refused));
         }
+        reports.extend(self.report.clone().map(|report| (self.name.clone(), report)));
         reports.sort_by(|(a, _), (b, _)| a.cmp(b));
         session.set_row(keys::archives(), Some(row::encode(&reports).into()));
         Ok(Done::accepted(None, known))

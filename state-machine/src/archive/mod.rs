@@ -1,7 +1,10 @@
 //! What a cluster knows about its archives: their last reports, and which logs are read from them.
 
 pub(crate) mod commands;
+mod scope;
+pub(crate) mod standing;
 
+pub use self::scope::Patterns;
 use crate::{
     codec::{Input, Malformed, Output, put_text, put_varint},
     types::TimestampMs,
@@ -11,8 +14,8 @@ use crate::{
 pub const CURSOR_PREFIX: &str = "_archive.";
 
 const FORM: u8 = 1;
-/// A report with partial topics, and a row that has such a report.
-const FORM_TOPICS: u8 = 2;
+/// A report with more than the first five fields, and a row that has such a report.
+const FORM_LONG: u8 = 2;
 
 /// An archiver's last report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,11 +31,21 @@ pub struct Report {
     pub damaged: bool,
     /// Topics of which the archive covers only some partitions.
     pub partial_topics: u64,
+    /// The archiver can't read back what it has stored.
+    pub unverified: bool,
+    /// The archive has no cursors that hold records.
+    pub holds_nothing: bool,
+    pub scope: Patterns,
 }
 
 impl Report {
     fn form(&self) -> u8 {
-        if self.partial_topics > 0 { FORM_TOPICS } else { FORM }
+        let has_flags = self.unverified || self.holds_nothing;
+        if self.partial_topics > 0 || has_flags || !self.scope.is_empty() {
+            FORM_LONG
+        } else {
+            FORM
+        }
     }
 
     fn encode(&self, out: &mut impl Output) {
@@ -42,8 +55,11 @@ impl Report {
             put_varint(out, number);
         }
         out.push(u8::from(self.damaged));
-        if self.form() == FORM_TOPICS {
+        if self.form() == FORM_LONG {
             put_varint(out, self.partial_topics);
+            out.push(u8::from(self.unverified));
+            out.push(u8::from(self.holds_nothing));
+            self.scope.encode(out);
         }
     }
 
@@ -55,14 +71,17 @@ impl Report {
             max_exposure_ms: input.varint()?,
             gaps: input.varint()?,
             damaged: input.flag()?,
-            partial_topics: if form == FORM_TOPICS { input.varint()? } else { 0 },
+            partial_topics: if form == FORM_LONG { input.varint()? } else { 0 },
+            unverified: form == FORM_LONG && input.flag()?,
+            holds_nothing: form == FORM_LONG && input.flag()?,
+            scope: if form == FORM_LONG { Patterns::read(input)? } else { Patterns::default() },
         })
     }
 }
 
 /// The row with all reports, sorted by name.
 pub(crate) mod row {
-    use super::{FORM, FORM_TOPICS, Input, Malformed, Report, put_text};
+    use super::{FORM, FORM_LONG, Input, Malformed, Report, put_text};
     use crate::cursor::CursorName;
 
     pub(crate) fn encode(reports: &[(CursorName, Report)]) -> Vec<u8> {
@@ -76,7 +95,7 @@ pub(crate) mod row {
 
     pub(crate) fn decode(row: Option<&[u8]>) -> Result<Vec<(CursorName, Report)>, Malformed> {
         let (mut input, mut reports) = (Input(row.unwrap_or(&[FORM])), Vec::new());
-        let form = input.version_up_to(FORM_TOPICS)?;
+        let form = input.version_up_to(FORM_LONG)?;
         while !input.0.is_empty() {
             reports.push((super::name(&mut input)?, Report::read(&mut input, form)?));
         }

@@ -81,6 +81,27 @@ pub(super) fn count<V: View>(
     Ok(Ok(()))
 }
 
+/// Creates an archiver's cursor at the start of a log. If the log can't have another cursor, the
+/// archiver reports that when it tries to move this one.
+pub(crate) fn create_hold<V: View>(
+    session: &mut Session<'_, V>,
+    log_name: &crate::types::LogName,
+    log: &LogMeta,
+    name: &str,
+    max_bytes: u64,
+) -> Result<(), ViewError> {
+    let of = log.incarnation;
+    if load(session, of, name)?.is_some() || count(session, log, log_name, (1, 1), None)?.is_err() {
+        return Ok(());
+    }
+    let mut cursor =
+        Cursor::new(Mode::Ordered, log.start_offset, summary(session, of)?.first_claim);
+    cursor.hold.bytes = Some(max_bytes);
+    session.set_row(keys::cursor(keys::HOLD, of, name), Some(Bytes::new()));
+    store(session, of, name, Some(&cursor));
+    Ok(())
+}
+
 /// Whether a new consumer at `position` would be the only one of a log that trims acknowledged records, and so make
 /// it trim records that nobody has read.
 pub(super) fn would_trim_unread<V: View>(

@@ -6,6 +6,7 @@ use super::{find, find_any, remove};
 use crate::{
     access::{self, Action, Permission, PrincipalName},
     apply::{Applied, Context, Done, Session, or_refuse},
+    archive,
     attributes::{self, Attributes, Versioned},
     codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
     command::{Kinds, Replicated, answer},
@@ -184,6 +185,7 @@ impl Replicated for CreateLog {
         }
         if self.retention.is_some() {
             retention::apply::apply_to(session, name, &mut log, self.retention)?;
+            archive::standing::hold_new_log(session, &self.name, &log)?;
         }
         let first = self.attributes.clone().map(|attributes| Versioned { version: 1, attributes });
         attributes::store(session, &mut log, first.as_ref())?;

@@ -184,6 +184,7 @@ fn write<V: View>(
         done.deleted.push(log.incarnation);
     }
     let Some(source) = &update.source else { return Ok(()) };
+    let is_new = kept.is_none();
     let mut log = kept.unwrap_or_else(|| {
         let replaced_at = if removed.is_some() { context.at.index } else { LogIndex(0) };
         create(session, name, source, link, replaced_at)
@@ -230,6 +231,9 @@ fn write<V: View>(
         source.retention.map(|retention| Retained { retention, since: source.created, due: None });
     attributes::store(session, &mut log, source.attributes.as_ref())?;
     cursor::mirror::update(session, log.incarnation, update, source.next_claim)?;
+    if is_new {
+        crate::archive::standing::hold_new_log(session, &update.name, &log)?;
+    }
     session.set_log(name, Some(log));
     Ok(())
 }

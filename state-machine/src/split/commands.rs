@@ -204,8 +204,10 @@ pub(crate) fn check_owner(group: &GroupMeta, command: &CommandView<'_>) -> Optio
     match command {
         _ if planted::is("parent_accepts_moved_log") => None,
         CommandView::As { command, .. } => check_owner(group, command),
-        // It names patterns, and goes to every group.
-        CommandView::ChangeLink(_) => None,
+        // They name patterns, which may match logs of any group.
+        CommandView::ChangeLink(_)
+        | CommandView::HoldNewLogs(_)
+        | CommandView::ReportArchive(_) => None,
         _ => {
             command.permission().logs().find(|log| !share.owns(log)).map(owned).map(Refused::Moved)
         }

@@ -459,6 +459,7 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::DeleteCursor(_)
         | CommandView::CopyLogs(_)
         | CommandView::ReportArchive(_)
+        | CommandView::HoldNewLogs(_)
         | CommandView::SetArchiveReads(_)
         | CommandView::ChangeLink(_)
         | CommandView::MirrorLogs(_)

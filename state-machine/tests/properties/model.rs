@@ -160,6 +160,7 @@ impl Model {
             | Command::DeleteCursor(_)
             | Command::CopyLogs(_)
             | Command::ReportArchive(_)
+            | Command::HoldNewLogs(_)
             | Command::SetArchiveReads(_)
             | Command::ChangeLink(_)
             | Command::MirrorLogs(_)

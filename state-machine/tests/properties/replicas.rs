@@ -84,6 +84,7 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::SetPlacement(set) => set.revision ^= 1,
         Command::MirrorTies(mirror) => mirror.ties.clear(),
         Command::SetStoredElsewhere(set) => set.bytes.clear(),
+        Command::HoldNewLogs(hold) => hold.max_bytes ^= 1,
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::SetCleanup(set) => set.keep_deletions_ms ^= 1,

@@ -211,6 +211,27 @@ async fn groups_without(context: &Context, revision: AccessRevision) -> Vec<u32>
     (0..count).filter(lacks).collect()
 }
 
+impl Caller {
+    /// The principals without their tokens, for a caller that may read the audit log.
+    pub(in crate::api) fn read_rules(
+        &self,
+        context: &Context,
+    ) -> Result<wire::GetAccessResponse, ApiError> {
+        let table = context.access.table(context)?;
+        let principals = table.principals.iter().map(|(name, principal)| wire::Principal {
+            tokens: Vec::new(),
+            ..wire_principal(name, principal)
+        });
+        Ok(wire::GetAccessResponse {
+            revision: table.revision.0,
+            enforced: table.enforced,
+            principals: principals.collect(),
+            caller: self.name().unwrap_or_default().to_owned(),
+            ..Default::default()
+        })
+    }
+}
+
 impl Admin {
     pub(in crate::api) async fn get_access(
         &self,

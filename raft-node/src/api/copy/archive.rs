@@ -1,23 +1,26 @@
-//! Archivers' reports, and the setting for reads from an archive.
+//! Archivers' reports, holds and questions, and the setting for reads from an archive.
 
 use quorate_proto::copy::v1::{
+    HoldNewLogsRequest, HoldNewLogsResponse, HoldingArchive, InspectRequest, InspectResponse,
     ReportArchiveRequest, ReportArchiveResponse, SetArchiveReadsRequest, SetArchiveReadsResponse,
 };
 use quorate_state_machine::{
-    archive::Report,
-    command::{ReportArchive, SetArchiveReads},
+    access::{AUDIT_LOG, Action, Logs},
+    archive::{CURSOR_PREFIX, Patterns, Report},
+    command::{HoldNewLogs, ReportArchive, SetArchiveReads},
     cursor::CursorName,
     level::FormatLevel,
+    limits::MAX_PATTERNS,
     types::{Incarnation, TimestampMs},
 };
 
 use crate::{
     api::{
-        access::Caller,
+        access::{Caller, Need, Needs},
         context::{Context, Deadline},
         cursors::at_most,
         errors::ApiError,
-        levels, logs,
+        levels, links, logs,
     },
     replicas::FIRST,
 };
@@ -31,8 +34,9 @@ pub(super) async fn report(
     let name = CursorName::new(&request.name)?;
     let length = request.report.as_ref().map_or(0, |report| report.location.len());
     at_most("the number of bytes in `location`", length as u64, u8::MAX.into())?;
-    // A report must not fail during an upgrade. The archiver warns of these topics itself.
-    let knows_topics = context.replicas.first().group().state().level() >= FormatLevel::SAFEGUARDS;
+    // A report must not fail during an upgrade. The archiver has its own warnings.
+    let has_long_form = context.replicas.first().group().state().level() >= FormatLevel::SAFEGUARDS;
+    let scope = if has_long_form { scope(request.patterns)? } else { Patterns::default() };
     let report = request.report.map(|report| Report {
         location: report.location.into(),
         // By the cluster's clock, so that the archiver's own can't hide an alarm.
@@ -40,10 +44,13 @@ pub(super) async fn report(
         max_exposure_ms: report.max_exposure_ms,
         gaps: report.gaps,
         damaged: report.damaged,
-        partial_topics: if knows_topics { report.partial_topics } else { 0 },
+        partial_topics: if has_long_form { report.partial_topics } else { 0 },
+        unverified: has_long_form && report.unverified,
+        holds_nothing: has_long_form && report.holds_nothing,
+        scope: scope.clone(),
     });
     levels::needs(context, FIRST, FormatLevel::COPIES, "an archive").await?;
-    context.execute(FIRST, caller.asks(ReportArchive { name, report }), deadline).await?;
+    context.execute(FIRST, caller.asks(ReportArchive { name, report, scope }), deadline).await?;
     Ok(ReportArchiveResponse {})
 }
 
@@ -59,4 +66,94 @@ pub(super) async fn set_reads(
     let command = SetArchiveReads { name, enabled, incarnation };
     let (_, log) = context.execute(group, caller.asks(command), deadline).await?;
     Ok(SetArchiveReadsResponse { log: Some(logs::info(group, &log)) })
+}
+
+pub(super) async fn hold_new_logs(
+    context: &Context,
+    caller: Caller,
+    request: HoldNewLogsRequest,
+    deadline: Deadline,
+) -> Result<HoldNewLogsResponse, ApiError> {
+    let group = links::group(context, request.group)?;
+    if !request.name.starts_with(CURSOR_PREFIX) {
+        return Err(ApiError::invalid(format!("an archive's name begins with {CURSOR_PREFIX:?}")));
+    }
+    let command = HoldNewLogs {
+        name: CursorName::new(&request.name)?,
+        scope: scope(request.patterns)?,
+        excluded: checked(request.excluded)?,
+        max_bytes: request.max_bytes,
+    };
+    levels::needs(context, group, FormatLevel::SAFEGUARDS, "holding new logs").await?;
+    context.execute(group, caller.asks(command), deadline).await?;
+    Ok(HoldNewLogsResponse {})
+}
+
+pub(super) async fn inspect(
+    context: &Context,
+    caller: Caller,
+    request: InspectRequest,
+    _: Deadline,
+) -> Result<InspectResponse, ApiError> {
+    checked(request.patterns.clone())?;
+    let asked: Vec<Logs> = request.patterns.iter().flat_map(|text| Logs::parse(text)).collect();
+    let wall_ms = context.access.wall_ms();
+    let mut archives = Vec::new();
+    for (name, report) in context.replicas.first().group().view()?.archives()? {
+        let overlaps = asked.is_empty() || asked.iter().any(|logs| report.scope.overlaps(logs));
+        if overlaps && !report.holds_nothing {
+            archives.push(HoldingArchive {
+                name: name.as_str().to_owned(),
+                exposure_ms: wall_ms.saturating_sub(report.complete_until.0),
+                max_exposure_ms: report.max_exposure_ms,
+            });
+        }
+    }
+    let rules = request.with_rules.then(|| caller.read_rules(context)).transpose()?;
+    Ok(InspectResponse { wall_ms, archives, rules })
+}
+
+fn checked(patterns: Vec<String>) -> Result<Patterns, ApiError> {
+    Patterns::new(patterns).ok_or_else(|| {
+        ApiError::invalid(format!(
+            "give at most {MAX_PATTERNS} patterns, each like orders, orders/*, orders/# or *"
+        ))
+    })
+}
+
+/// All logs have one stored form, which is also that of older archivers.
+fn scope(patterns: Vec<String>) -> Result<Patterns, ApiError> {
+    if patterns.iter().any(|text| text == "*") {
+        Ok(Patterns::default())
+    } else {
+        checked(patterns)
+    }
+}
+
+fn on_patterns(action: Action, patterns: &[String]) -> impl Iterator<Item = Need<'_>> {
+    let named = patterns.iter().map(move |pattern| (action, Some(pattern.as_str())));
+    named.chain(patterns.is_empty().then_some((action, None)))
+}
+
+impl Needs for ReportArchiveRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.extend(on_patterns(Action::Configure, &self.patterns));
+    }
+}
+
+impl Needs for HoldNewLogsRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.extend(on_patterns(Action::Configure, &self.patterns));
+    }
+}
+
+impl Needs for InspectRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.extend(on_patterns(Action::Read, &self.patterns));
+        needs.extend(self.with_rules.then_some((Action::Read, Some(AUDIT_LOG))));
+    }
+
+    fn instead(&self) -> Option<Action> {
+        (!self.with_rules).then_some(Action::Replicate)
+    }
 }

@@ -35,6 +35,8 @@ pub struct Copies {
 impl CopyService for Copies {
     unary! {
         report_archive(ReportArchiveRequest) -> ReportArchiveResponse = archive::report;
+        hold_new_logs(HoldNewLogsRequest) -> HoldNewLogsResponse = archive::hold_new_logs;
+        inspect(InspectRequest) -> InspectResponse = archive::inspect;
         set_archive_reads(SetArchiveReadsRequest) -> SetArchiveReadsResponse = archive::set_reads;
         change_link(ChangeLinkRequest) -> ChangeLinkResponse = links::change;
         list_links(ListLinksRequest) -> ListLinksResponse = links::list;
@@ -64,7 +66,6 @@ impl CopyService for Copies {
 }
 
 needs! {
-    wire::ReportArchiveRequest => Configure;
     wire::SetArchiveReadsRequest => Configure on name;
 }
 

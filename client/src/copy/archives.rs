@@ -1,0 +1,59 @@
+//! What an archiver asks of a cluster, in addition to exports.
+
+use quorate_proto::{
+    copy::v1::{HoldNewLogsRequest, InspectRequest, InspectResponse, ReportArchiveRequest},
+    route::AUDIT_LOG,
+};
+
+use super::ArchiveReport;
+use crate::{
+    Consistency,
+    call::{Call, rpc},
+    client::Client,
+    errors::Result,
+    retry::Safety,
+};
+
+impl Client {
+    /// Like [`Client::report_archive`], for an archive of the logs that match `patterns`.
+    ///
+    /// # Errors
+    /// [`NotAllowed`](crate::ErrorKind::NotAllowed) without `configure` on these patterns, and on
+    /// those of the archive's last report.
+    pub async fn report_archive_of(
+        &self,
+        name: &str,
+        patterns: &[String],
+        report: Option<ArchiveReport>,
+    ) -> Result<()> {
+        let request =
+            ReportArchiveRequest { name: name.to_owned(), report, patterns: patterns.to_vec() };
+        // Reports go to the leader of group 0, which is the audit log's.
+        let call = Call::write("ReportArchive", AUDIT_LOG, Safety::Repeatable);
+        self.call(call, rpc!(report_archive, request)).await.map(drop)
+    }
+
+    /// Has a group give an archive's cursor to each log that is created with a retention.
+    ///
+    /// # Errors
+    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) without `configure` on the patterns
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node runs an older release
+    pub async fn hold_new_logs(&self, request: HoldNewLogsRequest) -> Result<()> {
+        let route = super::route_to(request.group);
+        let call = Call::write("HoldNewLogs", &route, Safety::Repeatable);
+        self.call(call, rpc!(hold_new_logs, request)).await.map(drop)
+    }
+
+    /// Returns one node's time, the archives that it knows, and the principals' rules if they are
+    /// asked for. To choose the node, use [`Client::pinned_to`].
+    ///
+    /// # Errors
+    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) unless the caller may export the patterns,
+    ///   and for the rules, read the audit log
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs an older release
+    pub async fn inspect_for_archive(&self, request: InspectRequest) -> Result<InspectResponse> {
+        let any = Consistency::eventual();
+        let call = Call::read("Inspect", AUDIT_LOG, &any);
+        Ok(self.call(call, rpc!(inspect, request)).await?.0)
+    }
+}

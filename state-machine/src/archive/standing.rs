@@ -1,0 +1,119 @@
+//! Standing holds: a log that is created with a retention gets its archivers' cursors in the same
+//! step, so that nothing expires before they have noticed it.
+
+use super::scope::{self, Patterns};
+use crate::{
+    access::Permission,
+    apply::{Applied, Context, Done, Session},
+    codec::{Input, Malformed, Output, put_text, put_varint},
+    command::{Kinds, Replicated, answer},
+    cursor::{self, CursorName},
+    keys,
+    level::FormatLevel,
+    types::LogName,
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+const HOLD_NEW_LOGS: u8 = 90;
+const FORM: u8 = 1;
+
+/// Sets an archive's standing hold in one group. A split passes it on to the new group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HoldNewLogs {
+    /// The name of the archive, and of its cursors.
+    pub name: CursorName,
+    pub scope: Patterns,
+    pub excluded: Patterns,
+    /// How much each cursor holds. 0 removes the standing hold, but no cursor.
+    pub max_bytes: u64,
+}
+
+answer!(HoldNewLogs => Noted(count: usize));
+
+impl HoldNewLogs {
+    fn put(&self, out: &mut impl Output) {
+        put_text(out, self.name.as_str());
+        self.scope.encode(out);
+        self.excluded.encode(out);
+        put_varint(out, self.max_bytes);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            name: super::name(input)?,
+            scope: Patterns::read(input)?,
+            excluded: Patterns::read(input)?,
+            max_bytes: input.varint()?,
+        })
+    }
+
+    fn covers(&self, log: &str) -> bool {
+        (self.scope.is_empty() || self.scope.contain(log)) && !self.excluded.contain(log)
+    }
+}
+
+impl Replicated for HoldNewLogs {
+    const KINDS: Kinds = &[(HOLD_NEW_LOGS, FormatLevel::SAFEGUARDS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(HOLD_NEW_LOGS);
+        self.put(out);
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Self::read(input)
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        self.scope.permission()
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        let mut all = load(session)?;
+        let stored = all.iter().position(|hold| hold.name == self.name).map(|at| all.remove(at));
+        let stored = stored.as_ref().map(|hold| &hold.scope);
+        let count = if self.max_bytes > 0 { all.len() + 1 } else { 0 };
+        if let Some(refused) = scope::refusal(session, context.principal, stored, count)? {
+            return Ok(Done::refused(None, refused));
+        }
+        if self.max_bytes > 0 {
+            all.push(self.clone());
+        }
+        let mut row = vec![FORM];
+        all.iter().for_each(|hold| hold.put(&mut row));
+        session.set_row(keys::standing_holds(), (!all.is_empty()).then(|| row.into()));
+        Ok(Done::accepted(None, all.len()))
+    }
+}
+
+fn load<V: View>(session: &Session<'_, V>) -> Result<Vec<HoldNewLogs>, ViewError> {
+    let Some(row) = session.row(&keys::standing_holds())? else { return Ok(Vec::new()) };
+    decode_row(&row).map_err(ViewError::damaged("the row of standing holds"))
+}
+
+fn decode_row(row: &[u8]) -> Result<Vec<HoldNewLogs>, Malformed> {
+    let mut input = Input(row);
+    input.version_up_to(FORM)?;
+    let mut all = Vec::new();
+    while !input.0.is_empty() {
+        all.push(HoldNewLogs::read(&mut input)?);
+    }
+    Ok(all)
+}
+
+/// Gives a log that has just been created the cursors of the archives that cover it.
+pub(crate) fn hold_new_log<V: View>(
+    session: &mut Session<'_, V>,
+    name: &LogName,
+    log: &LogMeta,
+) -> Result<(), ViewError> {
+    if log.retained.is_none() || !session.has(FormatLevel::SAFEGUARDS) {
+        return Ok(());
+    }
+    // The archive that has run last goes first, in case the log can't have all of the cursors.
+    for hold in load(session)?.iter().rev().filter(|hold| hold.covers(name.as_str())) {
+        cursor::apply::create_hold(session, name, log, hold.name.as_str(), hold.max_bytes)?;
+    }
+    Ok(())
+}
