@@ -11,7 +11,7 @@ source "$ROOT/ci/rust-tests.sh"
 SHORT=(format scripts python-lints alerts lints build rust go python typescript conformance kafka manual faults
   simulation)
 LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
-  basic-faults installed archive sites swarm
+  basic-faults installed archive sites recovery swarm
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
@@ -258,6 +258,11 @@ stage_archive() {
 stage_sites() {
   build_tests
   fault_suite sites --faults cut,kill-nodes,killed-switch,outbox,max-loss
+}
+
+stage_recovery() {
+  build_tests
+  fault_suite test --plan jepsen/scenarios/recovery.json
 }
 
 stage_swarm() {

@@ -11,7 +11,7 @@ use crate::{
     finding::Finding,
     record::Remark,
     wait::{TIMEOUT, until_slowly},
-    world::{World, cluster::Cluster, mirror},
+    world::{World, cluster::Cluster, commands, mirror},
 };
 
 /// Waits until every copy has proven that it has what the source had when this was called.
@@ -94,6 +94,16 @@ pub(super) async fn compare(world: &World) -> Result<()> {
     let count =
         compared.await.map_err(|why| Finding { name: "sites-differ", what: format!("{why:#}") })?;
     world.recorder.summarize(format!("{count} logs are equal at {} sites", sites.len()));
+    verify(world).await
+}
+
+/// Lets the product compare the source with its mirror. This also works under load.
+pub async fn verify(world: &World) -> Result<()> {
+    let source = world.source();
+    let command = mirror::command(world, 1 - source, Some(source), &["verify", mirror::LINK])?;
+    let ended = commands::output(command).await?;
+    let what = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
+    ensure!(ended.status.success(), Finding { name: "verify-failed", what });
     Ok(())
 }
 

@@ -5,6 +5,7 @@
 
 mod archive;
 mod context;
+mod drills;
 pub mod nodes;
 mod scale;
 mod sites;
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use self::context::{Context, Cue, Place};
 use crate::{workload::kinds::Workload, world::needs::Need};
 
-const LISTS: [&[Operation]; 4] = [nodes::ALL, scale::ALL, sites::ALL, archive::ALL];
+const LISTS: [&[Operation]; 5] = [nodes::ALL, scale::ALL, sites::ALL, archive::ALL, drills::ALL];
 
 /// An operation. Plans store its name.
 #[derive(Clone, Copy, Serialize)]

@@ -105,6 +105,9 @@ impl Plan {
         {
             reasons.insert("it needs one to three sites, three nodes, and a group".to_owned());
         }
+        if topology.follow && (topology.sites < 2 || !topology.has(Service::Kafka)) {
+            reasons.insert("--follow needs --sites 2 and --services kafka".to_owned());
+        }
         reasons.extend(archive::conflicts(self));
         let needs = self.needs();
         if needs.contains(&Need::Power) && needs.contains(&Need::SmallDisks) {
@@ -143,6 +146,7 @@ impl fmt::Display for Plan {
         let topology = &self.topology;
         let mut parts = vec![format!("{} nodes", topology.nodes)];
         parts.extend((topology.install == Install::Secured).then(|| "secured".to_owned()));
+        parts.extend(topology.follow.then(|| "following clients".to_owned()));
         parts.extend(topology.placement.then(|| "placement".to_owned()));
         parts.extend(topology.running_services().iter().map(|service| service.name().to_owned()));
         parts.extend(self.clients.workload.iter().map(|workload| workload.name()));

@@ -165,6 +165,27 @@ impl Loads {
         Ok(())
     }
 
+    /// The application, if it is given both sites.
+    async fn following(&self, world: &World) -> Option<MutexGuard<'_, Application>> {
+        Some(self.application.as_ref().filter(|_| world.topology.follow)?.lock().await)
+    }
+
+    /// Checks that clients with both sites have followed a switch without an error.
+    pub async fn check_followed(&self, world: &World, began: Moment) -> Result<()> {
+        match self.following(world).await {
+            Some(application) => application.check_undisturbed(began).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Ends the clients with both sites, which would see a promotion before the history has it.
+    pub async fn before_promotion(&self, world: &World) -> Result<()> {
+        match self.following(world).await {
+            Some(mut application) => application.interrupt().await,
+            None => Ok(()),
+        }
+    }
+
     /// Moves the clients to the site that accepts appends now. Only a promotion has `forks`. A fault
     /// may still be on.
     pub async fn hand_over(

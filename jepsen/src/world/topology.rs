@@ -59,6 +59,10 @@ pub struct Topology {
     /// Sites. Each further one has three nodes, and mirrors the site before it.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=3))]
     pub sites: u8,
+    /// Give the application and the Kafka gateways both sites, so that they follow a switch by
+    /// themselves. Their principals are carried to the mirror and to restored sites.
+    #[arg(long)]
+    pub follow: bool,
     /// Services, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub services: Vec<Service>,
@@ -84,6 +88,7 @@ impl Default for Topology {
             groups: None,
             placement: false,
             sites: 1,
+            follow: false,
             services: Vec::new(),
             archiving: Archiving::default(),
             set: Vec::new(),

@@ -76,10 +76,12 @@ pub(super) async fn run(context: &Context<'_>) -> Result<()> {
 
 /// Runs the command, and repeats it if the fault interrupts it.
 async fn restore(context: &Context<'_>, archive: &Archive, target: &Cluster) -> Result<Plan> {
+    let mut words = vec!["--yes"];
+    words.extend(context.world.carries_principals().then_some("--principals"));
     let mut attempts = 0;
     let attempt = async || {
         attempts += 1;
-        match Plan::of(archive.restore(target, &["--yes"])?).await {
+        match Plan::of(archive.restore(target, &words)?).await {
             // An existing log is never overwritten, even if only the last answer was lost.
             Err(why) if attempts > 1 && why.to_string().contains("the target already has") => {
                 context.note(format!("the interrupted restore had finished: {why:#}"));

@@ -52,6 +52,7 @@ pub(super) async fn promote(context: &Context<'_>, max_loss_ms: Option<u64>) -> 
     }
     // Otherwise a short fault would be over before the command changes anything.
     until_stale(context, SILENCE).await?;
+    context.loads.before_promotion(world).await?;
 
     if !disturbs_rejoin {
         context.begin(any_group(context, to)).await;

@@ -35,7 +35,12 @@ pub(super) async fn switch(context: &Context<'_>) -> Result<()> {
         context.critical().await;
         Ok(())
     };
-    with_clients(context, switch).await
+    let began = context.world.recorder.moment();
+    with_clients(context, switch).await?;
+    if context.cue().is_none() {
+        context.loads.check_followed(context.world, began).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn distant(context: &Context<'_>) -> Result<()> {

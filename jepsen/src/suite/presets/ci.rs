@@ -69,6 +69,15 @@ mod tests {
     };
 
     #[test]
+    fn the_recovery_plan_needs_two_sites_to_follow() {
+        let text = include_str!("../../../scenarios/recovery.json");
+        let mut plan: Plan = serde_json::from_str(text).unwrap();
+        plan.check().unwrap();
+        plan.topology.sites = 1;
+        assert!(plan.check().unwrap_err().to_string().contains("--follow needs --sites 2"));
+    }
+
+    #[test]
     fn the_plan_has_every_open_operation_and_needs_its_topology() {
         let mut plan: Plan = serde_json::from_str(PLAN).unwrap();
         plan.check().unwrap();

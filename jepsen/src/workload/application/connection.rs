@@ -11,7 +11,7 @@ use super::seen::{Change, Contents, DEAD, DONE, Entry, GROUP, Place, Rows, Strea
 use crate::{
     sdk::{self, Runner},
     wait::{TIMEOUT, until_slowly},
-    world::World,
+    world::{World, kafka::client_token},
 };
 
 /// It outlasts most faults, so that few writes have an unknown outcome.
@@ -47,10 +47,27 @@ fn entry(key: &[u8], value: &[u8], offset: u64) -> Entry {
     Entry { key: text(key), value: Some(text(value)), place: Place { partition: 0, offset } }
 }
 
+/// With `--follow`, a client of a linked site is given both, always in the same order. It has one
+/// token for them.
+fn sdk_at(world: &World, site: usize) -> Result<Client> {
+    if !world.topology.follow || site > 1 {
+        return world.site(site).client();
+    }
+    let builder = |number: usize| {
+        let site = world.site(number);
+        let builder = Client::builder().endpoints(site.urls());
+        if !site.is_secured() {
+            return builder;
+        }
+        builder.ca_file(site.own("ca.pem")).token_file(client_token(&world.site(0)))
+    };
+    Ok(builder(0).other_site(builder(1)).build()?)
+}
+
 impl Connection {
     pub(super) fn to(world: &World, site: usize) -> Result<Self> {
         Ok(Self {
-            sdk: world.site(site).client()?.with_timeout(CALL_TIMEOUT),
+            sdk: sdk_at(world, site)?.with_timeout(CALL_TIMEOUT),
             runner: Runner::of_application()?.at(world, site),
             dir: world.dir.clone(),
             kafka: None,

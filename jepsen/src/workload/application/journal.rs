@@ -24,11 +24,19 @@ pub(super) enum Activity {
     Working,
 }
 
+#[derive(Debug)]
+struct Failure {
+    at: Moment,
+    what: String,
+}
+
 #[derive(Debug, Default)]
 struct State {
     ledger: Ledger,
     last_success: BTreeMap<Activity, Moment>,
     last_error: BTreeMap<Activity, String>,
+    /// The latest error of a client whose library should hide a planned switch.
+    latest_failure: Option<Failure>,
     /// Each rule is reported once, because every later read would break it again.
     reported: BTreeSet<&'static str>,
 }
@@ -70,6 +78,11 @@ impl Journal {
     pub(super) fn attempted(&self, activity: Activity, result: Result<()>) {
         let mut state = self.state.lock();
         if let Err(why) = result {
+            // The reader of the compacted topic sends single requests, which no library repeats.
+            if activity != Activity::Reading(Stream::Profiles) {
+                let what = format!("{activity:?}: {why:#}");
+                state.latest_failure = Some(Failure { at: self.recorder.moment(), what });
+            }
             state.last_error.insert(activity, format!("{why:#}"));
         } else {
             state.last_error.remove(&activity);
@@ -87,6 +100,16 @@ impl Journal {
             ensure!(state.last_success.get(&activity) > Some(&since), "{activity:?}: {why}");
         }
         Ok(())
+    }
+
+    /// Fails if a client library has returned an error after this moment.
+    pub(super) fn check_no_error_since(&self, since: Moment) -> Result<(), Finding> {
+        match &self.state.lock().latest_failure {
+            Some(Failure { at, what }) if *at > since => {
+                Err(Finding { name: "app-noticed-switch", what: what.clone() })
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn check_drained(&self, contents: &Contents) -> Result<(), Finding> {

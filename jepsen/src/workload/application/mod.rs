@@ -4,7 +4,7 @@
 //! - `seen`: its data, and the observations. `ledger` has the rules for them.
 //! - `clients`: its loops, each with a `connection`. They report to a `journal`.
 //! - `instance`: all clients at one site.
-//! - `cases`: provoke the [known](crate::known) failures, which the load itself avoids.
+//! - `cases`: provoke situations that the load itself seldom meets.
 
 mod cases;
 mod clients;
@@ -66,15 +66,36 @@ impl Application {
         }
     }
 
-    /// Restarts the application at another site, as docs/sites.md tells an operator to.
+    /// Checks that the clients are served, and have got no error since this moment.
+    pub(super) async fn check_undisturbed(&self, since: Moment) -> Result<()> {
+        self.until_served().await?;
+        Ok(self.journal.check_no_error_since(since)?)
+    }
+
+    /// Ends the clients until [`Self::move_to`] starts them again.
+    pub(super) async fn interrupt(&mut self) -> Result<()> {
+        match &mut self.running {
+            Some(instance) => instance.interrupt().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Restarts the application at another site, unless it follows a planned switch by itself.
     pub(super) async fn move_to(
         &mut self,
         world: &World,
         site: usize,
         may_lose_since: Option<Moment>,
     ) -> Result<()> {
+        if world.topology.follow && may_lose_since.is_none() {
+            return Ok(());
+        }
         let Some(mut old) = self.running.take() else { return Ok(()) };
         old.interrupt().await?;
+        // Until they notice the promotion, running gateways would write at the old site.
+        if let Some(gateways) = world.gateways(site).filter(|_| world.topology.follow) {
+            gateways.restart().await?;
+        }
         self.journal = self.journal.continued_at(site);
         // At a later move, the site may know the group from an earlier stay.
         if !std::mem::replace(&mut self.has_moved, true) && may_lose_since.is_none() {
@@ -100,7 +121,7 @@ impl Application {
         complete_until: Moment,
     ) -> Result<()> {
         let tried = async {
-            world.add_gateways(site, 1).await?;
+            world.add_gateways(&[site], 1).await?;
             let journal = self.journal.continued_at(site);
             journal.add(&Seen::Fork { since: complete_until });
             let mut second = Instance::start(world, &journal).await?;
@@ -142,7 +163,9 @@ async fn create(connection: &mut Connection) -> Result<()> {
 /// Waits until every site has all partitions, although the links were given only the topics' names.
 async fn until_mirrored(world: &World) -> Result<()> {
     for site in 0..crate::world::mirror::sites(world).len() {
-        let copy = Connection::to(world, site)?;
+        let mut copy = Connection::to(world, site)?;
+        // A client that follows would read at the source.
+        copy.sdk = world.site(site).client()?;
         for topic in [Stream::Orders, Stream::Profiles] {
             for log in (0..topic.partitions()).map(|partition| log_of(topic.name(), partition)) {
                 insist("mirroring a partition", async || copy.read(&log).await).await?;

@@ -143,6 +143,12 @@ impl World {
         Ok(())
     }
 
+    /// Whether restored sites get the principals and tokens of the original.
+    #[must_use]
+    pub fn carries_principals(&self) -> bool {
+        self.topology.follow && self.site(0).is_secured()
+    }
+
     /// All archives, in the order of their sites.
     #[must_use]
     pub fn archives(&self) -> Vec<Arc<Archive>> {
@@ -162,6 +168,7 @@ impl Archive {
         let mut command = site.cli(&["archive", "run", "--output", "json"])?;
         command.arg(format!("--every={}ms", self.every.as_millis()));
         command.arg(format!("--alarm-after={}ms", ALARM_AFTER.max(4 * self.every).as_millis()));
+        command.args(world.carries_principals().then_some("--tokens"));
         command.env("QUORATE_PROFILE", &self.state.lock().profile);
         // All nodes of the profile may have been replaced when the archiver is restarted.
         command.env("QUORATE_ENDPOINTS", site.endpoints().urls().join(",")).arg("--to");

@@ -1,13 +1,20 @@
 //! The Kafka gateways of each site, installed as docs/kafka.md describes.
 
 mod client;
+mod credentials;
 
-use std::{collections::BTreeSet, ffi::OsString, net::SocketAddr, process::Command, sync::Arc};
+use std::{
+    collections::BTreeSet, ffi::OsString, net::SocketAddr, path::PathBuf, process::Command,
+    sync::Arc,
+};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use quorate_local::program;
 
-pub use self::client::{RUNNER_SCRIPT, client_program};
+pub use self::{
+    client::{RUNNER_SCRIPT, client_program},
+    credentials::client_token,
+};
 use super::{World, cluster::Cluster, commands, machine::Machine, rack::Port, topology::Service};
 use crate::{
     finding::Finding,
@@ -17,48 +24,57 @@ use crate::{
 /// The gateways of a site. Two are enough for one to take over from the other.
 pub const GATEWAYS: usize = 2;
 
-/// The principal of the gateways.
-const GATEWAY: &str = "kafka";
-const GATEWAY_RULES: [&str; 2] = ["read,append,create,fence,trim,configure:_kafka/*", "delegate"];
-
-/// The principal of Kafka's clients.
-const CLIENT: &str = "kafka-client";
-const CLIENT_RULES: [&str; 1] = ["read,append,create,configure,delete:*"];
-
-/// The running gateways of one site.
+/// The running gateways of one site. With `--follow`, sites 0 and 1 have the same ones.
 #[derive(Clone, Debug)]
 pub struct Gateways {
+    /// The site whose authority Kafka's clients trust.
     pub site: Arc<Cluster>,
     pub machines: Vec<Arc<Machine>>,
+    client_token: PathBuf,
 }
 
 impl World {
     /// Starts gateways at each site, if the topology has them.
     pub(super) async fn start_gateways(&self) -> Result<()> {
-        if self.topology.has(Service::Kafka) {
-            for (number, _) in self.sites() {
-                self.add_gateways(number, GATEWAYS).await?;
-            }
+        if !self.topology.has(Service::Kafka) {
+            return Ok(());
+        }
+        if self.topology.follow {
+            credentials::add_principals(&self.site(0)).await?;
+            credentials::copy_principals(&self.site(0), &self.site(1)).await?;
+            return self.add_gateways(&[0, 1], GATEWAYS).await;
+        }
+        for (number, _) in self.sites() {
+            self.add_gateways(&[number], GATEWAYS).await?;
         }
         Ok(())
     }
 
-    /// Starts gateways at a site that has none, and waits until they answer.
-    pub async fn add_gateways(&self, site: usize, count: usize) -> Result<Gateways> {
+    /// Starts gateways that are given these sites, and waits until they answer. With `--follow`, the
+    /// sites must have the principals of site 0 already.
+    pub async fn add_gateways(&self, sites: &[usize], count: usize) -> Result<()> {
+        let site = self.site(sites[0]);
+        let client_token = if self.topology.follow {
+            client_token(&self.site(0))
+        } else {
+            credentials::add_principals(&site).await?;
+            client_token(&site)
+        };
         let machines = (0..count).map(|_| self.add_machine(Some(Service::Kafka)));
-        let gateways =
-            Gateways { site: self.site(site), machines: machines.collect::<Result<_>>()? };
-        let earlier = self.state.lock().gateways.insert(site, gateways.clone());
-        assert!(earlier.is_none(), "a site gets its gateways once");
-        if gateways.site.is_secured() {
-            gateways.issue_credentials().await?;
+        let gateways = Gateways { site, machines: machines.collect::<Result<_>>()?, client_token };
+        let mut profiles = Vec::new();
+        for site in sites {
+            let earlier = self.state.lock().gateways.insert(*site, gateways.clone());
+            assert!(earlier.is_none(), "a site gets its gateways once");
+            profiles.push(gateways.issue_profile(&self.site(*site)).await?);
         }
         for (id, machine) in (1..).zip(&gateways.machines) {
-            machine.install(&gateways.command(id, machine)?);
+            machine.install(&gateways.command(id, machine, &profiles)?);
             machine.start()?;
+            // Each site is the first one of some gateway.
+            profiles.rotate_left(1);
         }
-        gateways.until_answering().await?;
-        Ok(gateways)
+        gateways.until_answering().await
     }
 
     /// The gateways of a site, if it has any.
@@ -84,8 +100,8 @@ impl Gateways {
         let mut variables = vec![("KAFKA_BROKERS", addresses.join(",").into())];
         if self.site.is_secured() {
             variables.push(("KAFKA_CA", self.site.own("ca.pem").into()));
-            variables.push(("KAFKA_USER", CLIENT.into()));
-            variables.push(("KAFKA_TOKEN_FILE", self.site.own(&format!("{CLIENT}.token")).into()));
+            variables.push(("KAFKA_USER", credentials::CLIENT.into()));
+            variables.push(("KAFKA_TOKEN_FILE", self.client_token.clone().into()));
         }
         variables
     }
@@ -118,27 +134,28 @@ impl Gateways {
         self.machines.iter().map(|machine| self.site.rack.advertised(machine.number, Port::Client))
     }
 
-    async fn issue_credentials(&self) -> Result<()> {
-        self.site.add_principal(GATEWAY, &GATEWAY_RULES).await?;
-        self.site.add_principal(CLIENT, &CLIENT_RULES).await?;
-        let mut issue = self.site.cli(&["cert", "client", GATEWAY, "--force", "--dir"])?;
-        issue.arg(self.site.own(""));
-        for address in self.addresses() {
-            issue.arg("--address").arg(address.ip().to_string());
+    /// Restarts all gateways, and waits until they answer.
+    pub async fn restart(&self) -> Result<()> {
+        for machine in &self.machines {
+            machine.kill().await?;
         }
-        commands::run(issue).await.map(drop).context("issuing the gateways' certificate")
+        self.machines.iter().try_for_each(|machine| machine.start())?;
+        self.until_answering().await
     }
 
-    fn command(&self, id: u32, machine: &Machine) -> Result<Command> {
+    fn command(&self, id: u32, machine: &Machine, profiles: &[PathBuf]) -> Result<Command> {
         let listening = self.site.rack.listening(machine.number, Port::Client).to_string();
         let advertised = self.site.rack.advertised(machine.number, Port::Client).to_string();
         let mut command = self.site.cli(&["gateway", "--broker-id", &id.to_string()])?;
         command.args(["--kafka", &listening, "--advertise", &advertised]);
+        command.env("QUORATE_PROFILE", &profiles[0]);
+        for other in &profiles[1..] {
+            command.arg("--other-site").arg(other);
+        }
         if self.site.is_secured() {
-            let certificate = self.site.own(&format!("client-{GATEWAY}.pem"));
+            let certificate = credentials::certificate(&self.site);
             let key = certificate.with_extension("key");
             command.arg("--require-token");
-            command.arg("--certificate").arg(&certificate).arg("--key").arg(&key);
             command.arg("--kafka-certificate").arg(&certificate).arg("--kafka-key").arg(&key);
         }
         Ok(command)
