@@ -53,6 +53,7 @@ impl Log {
             next_claim: self.next_claim,
             fingerprint: self.fingerprint,
             ties: Vec::new(),
+            lease_clock_ms: 0,
         }
     }
 }
@@ -221,7 +222,7 @@ impl Point {
     }
 
     fn merge_log(&mut self, delta: LogDelta) {
-        let LogState { info, owner, trimmed_on_request, next_claim, fingerprint, ties: _ } =
+        let LogState { info, owner, trimmed_on_request, next_claim, fingerprint, .. } =
             delta.state.unwrap_or_default();
         let (info, first_offset) = (info.unwrap_or_default(), delta.first_offset);
         let old = self.logs.remove(&info.name).filter(|l| l.info.incarnation == info.incarnation);

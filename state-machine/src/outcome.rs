@@ -96,7 +96,8 @@ pub enum Accepted {
     /// The log after the change.
     ArchiveReadsSet(LogDescription),
     /// The link after the change, and the logs that now show another incarnation.
-    LinkChanged(Option<Box<Link>>, Vec<Incarnation>),
+    /// The last field is what was appended to the audit log.
+    LinkChanged(Option<Box<Link>>, Vec<Incarnation>, Vec<Appended>),
     /// What a mirror has changed.
     Mirrored(Mirrored),
     /// The group's share after a step of a split.
@@ -399,10 +400,11 @@ pub enum Refused {
     CursorMirrored { cursor: CursorName, link: LinkName },
     /// The link's bound on loss is reached.
     #[error(
-        "the mirror of link {:?} has not confirmed an append from {behind_ms} ms ago, and --max-loss is \
+        "the mirror of link {:?} is not confirmed to be current ({}), and --max-loss is \
          {limit_ms} ms, so nothing was appended. Appends resume when the mirror has caught up; \
          `quorate mirror set` can lift the bound",
-        .link.as_str()
+        .link.as_str(),
+        crate::mirror::loss::describe_lag(*.behind_ms)
     )]
     MirrorBehind { link: LinkName, behind_ms: u64, limit_ms: u64 },
     /// The command doesn't fit the state of its link.

@@ -90,13 +90,14 @@ fn a_runner_neither_replaces_nor_deletes_a_log_of_the_copys_own_site() {
 }
 
 #[test]
-fn an_extension_only_completes_topics_and_ends_the_run_and_its_proofs() {
+fn an_extension_drops_no_pattern_and_takes_no_log_and_ends_the_run_and_its_proofs() {
     let mut group = Group::at(FormatLevel::SAFEGUARDS);
     group.ok(change("a b", create(Role::Copy, 0)));
     let copy = request(&mut group, "a b", update(source(), &[0]));
     group.ok(copy);
     let before = link(&group);
-    for wrong in ["a/#", "a b c/#", "a b a/*"] {
+    group.ok(plain("c"));
+    for wrong in ["a/#", "a b c/#", "a b *"] {
         let answer = group.run(change(wrong, LinkChange::Extend));
         assert!(matches!(answer, Err(Refused::LinkState { .. })), "{wrong}");
     }

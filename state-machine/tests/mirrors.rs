@@ -57,6 +57,7 @@ pub(super) fn source() -> SourceLog {
         read_level: None,
         retention: None,
         owner: None,
+        handover: Default::default(),
         table: None,
         attributes: None,
     }
@@ -90,7 +91,7 @@ pub(super) struct Runner {
 
 impl Runner {
     pub(super) fn start(group: &mut Group) -> Self {
-        let Accepted::LinkChanged(Some(link), _) = group.ok(change(LinkChange::StartRun)) else {
+        let Accepted::LinkChanged(Some(link), ..) = group.ok(change(LinkChange::StartRun)) else {
             panic!("a link")
         };
         Self { run: link.run, sequence: 0 }
@@ -386,7 +387,7 @@ fn only_replicate_changes_links_and_only_writers_record_progress() {
         principal: who("runner"),
         command: Box::new(change(LinkChange::StartRun).into()),
     };
-    let Accepted::LinkChanged(Some(link), _) = group.ok(start) else { panic!("a link") };
+    let Accepted::LinkChanged(Some(link), ..) = group.ok(start) else { panic!("a link") };
     let command = Box::new(MirrorLogs { run: link.run, ..request }.into());
     let narrow = group.run(Command::As { principal: who("narrow"), command });
     assert!(

@@ -59,7 +59,7 @@ impl Client {
     pub async fn export(&self, open: Open, known: Vec<KnownLog>) -> Result<Export> {
         let (route, any) = (super::route_to(open.group), Consistency::eventual());
         let attempt = |transport: std::sync::Arc<dyn Transport>, to: Endpoint, timeout| {
-            let step = Some(Step::Open(open.clone()));
+            let step = Some(Step::Open(Open { format_level: super::FORMAT_LEVEL, ..open.clone() }));
             async move {
                 let (requests, receiver) = mpsc::unbounded_channel();
                 requests.send(ExportRequest { step }).expect("the receiver is here");

@@ -8,7 +8,7 @@ mod export;
 mod links;
 
 pub use quorate_proto::{
-    admin::v1::{LinkRole, LinkStatus, RunnerStatus},
+    admin::v1::{LinkContact, LinkNotice, LinkRole, LinkStatus, RunnerStatus},
     copy::v1::{
         ArchiveReport, BeginCopy, ChangeLinkResponse, Confirm, CopyRequest, CreateLink,
         CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, ExtendLink,
@@ -34,6 +34,9 @@ use crate::{
 
 /// The largest [`CopyRequest`], encoded. About 1 MiB is the fastest size.
 pub const MAX_REQUEST_BYTES: usize = MAX_BATCH_BYTES + 256 * 1024;
+
+/// The highest format level whose fields this release passes on in a copy.
+pub const FORMAT_LEVEL: u32 = 14;
 
 /// The name under which a group's leader is remembered. No log has it.
 fn route_to(group: u32) -> String {

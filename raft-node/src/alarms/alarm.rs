@@ -85,7 +85,7 @@ alarms! {
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
     LinkBehind: "link_behind" false 0
-        "A mirror's copies are older than its link allows, or their age has been unknown for that long; a source refuses appends because its mirror is behind; or a site was promoted by force, and the other has not rejoined."
+        "A mirror's copies are older than its link allows, or their age has been unknown for that long; a source has had no contact with its mirror for that long, or refuses appends because its mirror is behind; or a site was promoted by force, and the other has not rejoined."
         "Run `quorate mirror status`. If the mirror is behind, start its runner or repair the network between the sites. After a forced promotion, run `quorate mirror rejoin LINK --from OTHER_PROFILE --save-lost DIR`.";
     ArchiveBehind: "archive_behind" false 0
         "An archive's exposure exceeds its limit (`--alarm-after`): the archiver is down, or can't write to its store."
@@ -96,6 +96,9 @@ alarms! {
     ArchiveDamaged: "archive_damaged" false 0
         "Verification has found missing or damaged objects in an archive."
         "See which logs are affected with `quorate archive verify URL`, and check the store. The alarm clears when the archiver has completed a new full copy.";
+    LinkSkipped: "link_skipped" false 0
+        "Less than an hour ago, a mirror skipped records that had expired at its source before they were copied."
+        "Keep records at the source for longer than any outage of the link. The mirror's readers and archives lack the skipped ones; `quorate mirror status` counts them.";
     LinkPartial: "link_partial" false 5
         "A link copies only some partitions of a topic."
         "`quorate mirror status` names the topic. Add its other partitions with `quorate mirror extend LINK --from OTHER_PROFILE`.";
@@ -152,6 +155,7 @@ impl AlarmKind {
                 | Self::ArchiveForgotten
                 | Self::ArchivePartial
                 | Self::LinkPartial
+                | Self::LinkSkipped
                 | Self::ArchiveDamaged
         )
     }

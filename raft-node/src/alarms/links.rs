@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::admin::v1::{LinkRole, LinkStatus};
+use quorate_proto::admin::v1::{LinkNotice, LinkRole, LinkStatus};
 use serde::Serialize;
 
 use super::archives::rounded;
@@ -15,6 +15,9 @@ pub const ROLES: [&str; 4] = ["source", "copy", "forced", "changing"];
 
 /// After this time, a runner's count of uncopied records is outdated.
 const RUNNER_SILENT_MS: u64 = 10_000;
+
+/// For how long skipped records keep their alarm raised.
+const SKIP_ALARM_MS: u64 = 3_600_000;
 
 /// A link at one moment: the worst of its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -37,6 +40,17 @@ pub struct Link {
     pub problem: Option<String>,
     /// It copies only some partitions of a topic.
     pub has_partial_topic: bool,
+    /// At a source: the time without contact with the mirror.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silent_ms: Option<u64>,
+    /// `None`: no silence raises an alarm.
+    #[serde(skip)]
+    pub max_silence_ms: Option<u64>,
+    /// The other site was promoted by force.
+    #[serde(skip)]
+    pub must_rejoin: bool,
+    #[serde(skip)]
+    pub has_just_skipped: bool,
 }
 
 fn role(row: &LinkStatus) -> &'static str {
@@ -66,9 +80,21 @@ impl Link {
             max_age_ms: copies.iter().map(|row| row.max_age_ms).filter(|ms| *ms != 0).min(),
             behind_records: working.and_then(|runner| runner.behind_records),
             skipped_records: skipped.values().sum(),
-            unconfirmed_ms: sources.iter().filter_map(|row| row.unconfirmed_ms).max(),
+            unconfirmed_ms: sources
+                .iter()
+                .filter_map(|row| {
+                    row.unconfirmed_ms.max(row.contact.and_then(|it| it.confirmed_ms))
+                })
+                .max(),
             max_loss_ms: sources.iter().map(|row| row.max_loss_ms).filter(|ms| *ms != 0).min(),
             problem: runner.map(|runner| runner.problem.clone()).filter(|text| !text.is_empty()),
+            silent_ms: sources.iter().filter_map(|row| Some(row.contact?.silent_ms)).max(),
+            max_silence_ms: sources.iter().map(|row| row.max_age_ms).filter(|ms| *ms != 0).min(),
+            must_rejoin: copies.iter().any(|row| row.notice() == LinkNotice::Overruled),
+            has_just_skipped: rows
+                .iter()
+                .filter_map(|row| row.skipped_ago_ms)
+                .any(|ms| ms < SKIP_ALARM_MS),
             has_partial_topic: rows.iter().any(|row| !row.partial_topics.is_empty()),
         }
     }
@@ -82,6 +108,17 @@ impl Link {
             && self.max_loss_ms.is_some_and(|limit| ms > limit)
         {
             return Some(format!("refuses appends, because its mirror is {} behind", rounded(ms)));
+        }
+        if let Some(ms) = self.silent_ms
+            && self.max_silence_ms.is_some_and(|limit| ms > limit)
+        {
+            return Some(format!(
+                "has had no contact with its mirror on node {node} for {}",
+                rounded(ms)
+            ));
+        }
+        if self.must_rejoin {
+            return Some("has to rejoin, because the other site was promoted by force".to_owned());
         }
         let limit = self.max_age_ms?;
         match self.age_ms {
@@ -108,6 +145,14 @@ pub fn summarize<'a>(rows: impl IntoIterator<Item = &'a LinkStatus>) -> Vec<Link
 pub(super) fn partial(links: &[Link]) -> Option<String> {
     let clause = |link: &Link| format!("{} copies only some partitions of a topic", link.name);
     let clauses: Vec<_> = links.iter().filter(|link| link.has_partial_topic).map(clause).collect();
+    (!clauses.is_empty()).then(|| format!("Link {}.", clauses.join("; link ")))
+}
+
+/// The text of the alarm about skipped records.
+pub(super) fn skipped(links: &[Link]) -> Option<String> {
+    let clause =
+        |link: &Link| format!("{} has skipped records that expired at its source", link.name);
+    let clauses: Vec<_> = links.iter().filter(|link| link.has_just_skipped).map(clause).collect();
     (!clauses.is_empty()).then(|| format!("Link {}.", clauses.join("; link ")))
 }
 

@@ -197,6 +197,7 @@ impl Monitor {
             sync_ms: history.mean_of_last_minute("sync_ms"),
             archives,
             damage: (self.sources.damage)(),
+            skipping_links: links::skipped(&links),
             partial_links: links::partial(&links),
             link_trouble: self.unproven.lock().alarm(&links, me, runtime::now()),
         };

@@ -68,6 +68,8 @@ pub struct Facts {
     pub link_trouble: Option<String>,
     /// Which links copy only a part of a topic.
     pub partial_links: Option<String>,
+    /// Which links have just skipped records.
+    pub skipping_links: Option<String>,
     /// The alarms about damaged data.
     pub damage: Vec<(About, String)>,
 }
@@ -183,6 +185,7 @@ impl Facts {
         }
         found.extend(self.damage.iter().cloned());
         found.extend(self.link_trouble.clone().map(|text| (here(AlarmKind::LinkBehind), text)));
+        found.extend(self.skipping_links.clone().map(|text| (here(AlarmKind::LinkSkipped), text)));
         found.extend(self.partial_links.clone().map(|text| (here(AlarmKind::LinkPartial), text)));
         found.extend(archives::alarms(&self.archives).map(|(kind, text)| (here(kind), text)));
         found
@@ -291,6 +294,7 @@ mod tests {
             (Facts { refused_per_s: Some(0.1), ..Facts::default() }, &["overloaded"]),
             (Facts { sync_ms: Some(101.0), ..Facts::default() }, &["slow_disk"]),
             (Facts { link_trouble: Some("why".into()), ..Facts::default() }, &["link_behind"]),
+            (Facts { skipping_links: Some("why".into()), ..Facts::default() }, &["link_skipped"]),
             (Facts { partial_links: Some("why".into()), ..Facts::default() }, &["link_partial"]),
             (
                 Facts {

@@ -139,6 +139,8 @@ pub struct Context {
     pub repair: Arc<Repair>,
     /// How old the copies of other sites' logs are.
     pub origins: Origins,
+    /// When the mirrors of this site were last heard from.
+    pub contacts: crate::read::contacts::Contacts,
     /// The operator's minimum: every read satisfies at least this level.
     pub floor: ReadLevel,
     /// Access control.

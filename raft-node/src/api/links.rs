@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_proto::{
-    admin::v1::{LinkRole, LinkStatus, RunnerStatus},
+    admin::v1::{LinkNotice, LinkRole, LinkStatus, RunnerStatus},
     copy::v1::{self as wire, change_link_request::Change},
     patterns,
     v1::{Effect, ErrorKind},
@@ -13,7 +13,7 @@ use quorate_state_machine::{
     command::{ChangeLink, LinkChange},
     level::FormatLevel,
     limits::{MAX_GROUPS, MAX_LINK_PATTERNS, MAX_PAGE},
-    mirror::{Link, LinkKey, LinkLimits, LinkName, Moment, Role},
+    mirror::{Link, LinkKey, LinkLimits, LinkName, Moment, Notice, Role},
     store::ReadView,
     types::{GroupId, LogIndex, LogName, Term, TimestampMs, WriterEpoch},
 };
@@ -130,8 +130,16 @@ fn status(
             behind_records: report.behind_records,
             problem: report.problem,
             silent_ms: errors::age_ms(silent),
+            format_level: report.format_level,
+            token_expires_ms: report.token_expires_ms,
         }
     });
+    let notice = match view.notice(&link.key)? {
+        Notice::None => LinkNotice::Unspecified,
+        Notice::Switching => LinkNotice::Switching,
+        Notice::Overruled => LinkNotice::Overruled,
+    };
+    let wall = TimestampMs(context.access.wall_ms());
     Ok(LinkStatus {
         name: link.key.name.as_str().to_owned(),
         id: link.key.id,
@@ -148,6 +156,9 @@ fn status(
         age_ms: context.origins.age(copy, applied).map(errors::age_ms),
         unconfirmed_ms: view.unconfirmed_ms(&link.key)?,
         runner,
+        contact: context.contacts.of(group, view, link)?,
+        notice: notice.into(),
+        skipped_ago_ms: view.last_skip(&link.key)?.map(|moment| view.age_at(moment, wall)),
         partial_topics: partial_topics(group, view, link)?,
     })
 }
@@ -158,12 +169,15 @@ fn status(
 /// The state can't be read.
 pub fn statuses(context: &Context) -> Result<Vec<LinkStatus>, ApiError> {
     let mut all = Vec::new();
+    let mut present = Vec::new();
     for group in context.replicas.local_groups() {
         let view = group.view()?;
         for link in view.links()? {
+            present.push((group.id, link.generation));
             all.push(status(context, group.id, &view, &link)?);
         }
     }
+    context.contacts.keep_only(&present);
     all.sort_by(|a, b| (&a.name, a.group).cmp(&(&b.name, b.group)));
     Ok(all)
 }
@@ -203,6 +217,12 @@ fn link_change(context: &Context, change: Option<Change>) -> Result<LinkChange, 
                 index: LogIndex(cut.log_index),
                 at: Moment { clock: TimestampMs(cut.clock_ms), led_ms: cut.led_ms },
             },
+            Change::Notice(number) => LinkChange::Notify(match LinkNotice::try_from(number) {
+                Ok(LinkNotice::Unspecified) => Notice::None,
+                Ok(LinkNotice::Switching) => Notice::Switching,
+                Ok(LinkNotice::Overruled) => Notice::Overruled,
+                Err(_) => return Err(ApiError::invalid("this release doesn't know that notice")),
+            }),
             Change::Delete(_) => LinkChange::Delete,
             Change::Extend(_) => LinkChange::Extend,
         },
@@ -223,9 +243,15 @@ pub(super) async fn change(
     let (name, by) = (key.name.clone(), caller.name().map(ToString::to_string));
     let command = ChangeLink { key, change };
     if command.concerns_topics() {
-        levels::needs(context, id, FormatLevel::SAFEGUARDS, "a whole topic").await?;
+        levels::needs(
+            context,
+            id,
+            FormatLevel::SAFEGUARDS,
+            "a whole topic, or this change of a link,",
+        )
+        .await?;
     }
-    let (outcome, (link, _)) = context.execute(id, caller.asks(command), deadline).await?;
+    let (outcome, (link, ..)) = context.execute(id, caller.asks(command), deadline).await?;
     if !matches!(change, LinkChange::Confirm { .. }) {
         tracing::info!(link = name.as_str(), group = id.0, by, ?change, "a link was changed");
     }
@@ -325,12 +351,14 @@ fn report(runner: RunnerStatus) -> Result<RunnerReport, ApiError> {
         name: runner.name,
         behind_records: runner.behind_records,
         problem: runner.problem,
+        format_level: runner.format_level,
+        token_expires_ms: runner.token_expires_ms,
     })
 }
 
 pub(super) async fn prove(
     context: &Context,
-    _: Caller,
+    caller: Caller,
     request: wire::ProveRequest,
     _: Deadline,
 ) -> Result<wire::ProveResponse, ApiError> {
@@ -345,6 +373,12 @@ pub(super) async fn prove(
             .origins
             .keep_only(group.id, &copies.map(|link| link.generation).collect::<Vec<_>>());
         let Some(link) = all.iter().find(|link| link.key == key) else { continue };
+        if let Some(report) = &report
+            && link.role == Role::Source
+            && request.groups.is_empty()
+        {
+            context.contacts.report((group.id, link.generation), report.token_expires_ms);
+        }
         // Only a copy has a run, and each generation has runs of its own.
         let is_current =
             |of: &&wire::ProvenGroup| of.group == group.id.0 && of.run == link.run && of.run > 0;
@@ -356,7 +390,8 @@ pub(super) async fn prove(
         }
         links.push(status(context, group.id, &view, link)?);
     }
-    Ok(wire::ProveResponse { ticket: context.origins.ticket(), links })
+    let token_expires_ms = context.access.token_expires_ms(context, &caller)?;
+    Ok(wire::ProveResponse { ticket: context.origins.ticket(), links, token_expires_ms })
 }
 
 /// Without a link a request is refused as malformed by its handler.

@@ -273,6 +273,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         forwarder: Forwarder::new(settings.peer_options.dialer.clone()),
         archive: ArchiveReads::new(archive),
         repair,
+        contacts: crate::read::contacts::Contacts::new(clock.clone()),
         origins: crate::read::origin::Origins::new(clock.clone()),
         floor: settings.read_floor,
         access: Access::new(settings.access.clone(), clock),

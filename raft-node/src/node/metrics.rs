@@ -208,6 +208,8 @@ fn link(link: &Link, scrape: &mut Scrape) {
         (Name::LinkAge, link.age_ms),
         (Name::LinkAgeLimit, link.max_age_ms),
         (Name::LinkUnconfirmed, link.max_loss_ms.map(|_| link.unconfirmed_ms.unwrap_or(0))),
+        (Name::LinkSilence, link.silent_ms),
+        (Name::LinkSilenceLimit, link.max_silence_ms),
         (Name::LinkLossLimit, link.max_loss_ms),
     ] {
         if let Some(ms) = ms {

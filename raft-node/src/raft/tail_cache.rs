@@ -163,6 +163,7 @@ impl TailCache {
                     Accepted::Appended(parts)
                     | Accepted::AccessSet(_, parts)
                     | Accepted::Copied(parts)
+                    | Accepted::LinkChanged(_, _, parts)
                     | Accepted::Mirrored(Mirrored { batches: parts, .. }) => parts.as_slice(),
                     Accepted::RowsRemoved(removed) => std::slice::from_ref(&removed.deletions),
                     _ => &[],
@@ -178,13 +179,13 @@ impl TailCache {
                         entry.batches.push((log, batch.first_offset));
                     }
                     // All other batches are slices of the entry's payload.
-                    if matches!(accepted, Accepted::RowsRemoved(_)) {
+                    if matches!(accepted, Accepted::RowsRemoved(_) | Accepted::LinkChanged(..)) {
                         entry.bytes += batch.bytes.len();
                     }
                     inner.appended(log, batch, item.at, limit_bytes > 0);
                 }
                 match accepted {
-                    Accepted::LinkChanged(_, renamed) => {
+                    Accepted::LinkChanged(_, renamed, _) => {
                         renamed.iter().for_each(|log| inner.changed(*log))
                     }
                     Accepted::Split(share) => divided |= share.phase == Phase::Divided,

@@ -11,6 +11,7 @@
 //!
 //! This module has no gRPC, and never bases an answer on "I am the leader" or "I heard from the leader".
 pub mod consistency;
+pub mod contacts;
 pub mod forward;
 pub mod origin;
 mod prober;

@@ -30,6 +30,8 @@ pub struct RunnerReport {
     pub name: String,
     pub behind_records: Option<u64>,
     pub problem: String,
+    pub format_level: u32,
+    pub token_expires_ms: u64,
 }
 
 /// The proofs of all links of a node.
@@ -136,6 +138,13 @@ impl Origins {
     pub fn runner(&self, copy: CopyId) -> Option<(Duration, RunnerReport)> {
         let (at, report) = self.valid().copies.get(&copy)?.runner.clone()?;
         Some((self.clock.boot().since(at), report))
+    }
+
+    /// Whether a runner has just reported, and has no problem.
+    #[must_use]
+    pub fn has_working_runner(&self, copy: CopyId) -> bool {
+        self.runner(copy)
+            .is_some_and(|(silent, report)| silent <= REPORT_COUNTS && report.problem.is_empty())
     }
 
     /// The groups with which the runner's problem begins, such as "group 2 of the source". The rest

@@ -59,6 +59,8 @@ async fn every_documented_metric_is_scraped() {
         ("quorate_link_behind_records", "gauge"),
         ("quorate_link_skipped_records", "gauge"),
         ("quorate_link_unconfirmed_seconds", "gauge"),
+        ("quorate_link_silence_seconds", "gauge"),
+        ("quorate_link_silence_limit_seconds", "gauge"),
         ("quorate_link_loss_limit_seconds", "gauge"),
     ] {
         assert!(scraped.insert((name.to_owned(), kind.to_owned())), "{name} is not there yet");

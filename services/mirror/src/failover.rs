@@ -1,10 +1,13 @@
 //! Changing the writing site: the planned switch, and the forced promotion.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use quorate_client::{
     Client, LogInfo,
-    copy::{Change, LinkRole, LinkStatus, OpenLink},
+    copy::{Change, LinkNotice, LinkRole, LinkStatus, OpenLink},
 };
 use tokio::time::{Instant, sleep};
 
@@ -51,16 +54,21 @@ pub struct Preview {
 impl Mirror {
     /// Makes `here` the source, without loss. It needs no runner, and takes over from one.
     pub async fn switch(&self) -> Result<Switched> {
+        self.switch_noting(&AtomicBool::new(false)).await
+    }
+
+    /// Like [`Self::switch`], and sets `sealing` before it stops any writer.
+    pub(crate) async fn switch_noting(&self, sealing: &AtomicBool) -> Result<Switched> {
         for _ in 1..ATTEMPTS {
-            match self.try_switch().await {
+            match self.try_switch(sealing).await {
                 Err(error) if error.is_outdated() => {}
                 result => return result,
             }
         }
-        self.try_switch().await
+        self.try_switch(sealing).await
     }
 
-    async fn try_switch(&self) -> Result<Switched> {
+    async fn try_switch(&self, sealing: &AtomicBool) -> Result<Switched> {
         let (new, old) = self.sites(true).await?;
         if new.is_forced() || old.is_forced() {
             return Err(Error::State(format!(
@@ -87,7 +95,7 @@ impl Mirror {
             let run = Run::start(self, &old, &new, "mirror switch").await?;
             let drained = tokio::select! {
                 biased;
-                drained = self.drain(&run, &old, &new) => drained,
+                drained = self.drain(&run, &old, &new, sealing) => drained,
                 error = run.work() => Err(error),
             };
             if drained.is_err() {
@@ -114,7 +122,13 @@ impl Mirror {
     }
 
     /// Seals the source, and waits for its final cuts. Returns when the pause began, and the cuts' epoch floor.
-    async fn drain(&self, run: &Run<'_>, old: &Site, new: &Site) -> Result<(Instant, u64)> {
+    async fn drain(
+        &self,
+        run: &Run<'_>,
+        old: &Site,
+        new: &Site,
+        sealing: &AtomicBool,
+    ) -> Result<(Instant, u64)> {
         for _ in 0..ROUNDS {
             let began = Instant::now();
             run.catch_up().await?;
@@ -122,6 +136,8 @@ impl Mirror {
                 break;
             }
         }
+        new.notify(LinkNotice::Switching, |_| true).await?;
+        sealing.store(true, Ordering::Relaxed);
         let began = Instant::now();
         if !self.faults.has("open_before_seal") {
             // Of two switches over different links of one source, group 0 lets only one pass. Otherwise each could
@@ -145,7 +161,11 @@ impl Mirror {
                 self.name
             )),
             false => error,
+        })?;
+        old.notify(LinkNotice::Overruled, |row| {
+            row.term < term || row.notice() != LinkNotice::Overruled
         })
+        .await
     }
 
     /// Makes a site a copy in `term`, in the groups that are not yet.

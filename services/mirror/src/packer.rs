@@ -174,6 +174,7 @@ impl Packer {
                 held.complete |= complete;
             }
             update.batches.extend(change.batches);
+            update.producers.extend(change.producers);
             update.reset_cursors |= change.reset_cursors;
             update.cursors.extend(change.cursors);
             update.deleted_cursors.extend(change.deleted_cursors);
@@ -278,7 +279,11 @@ impl Requests {
         pieces.into_iter().for_each(|piece| self.push(vec![piece]));
     }
 
+    /// Producers travel with the cursors, because they too must follow all batches.
     fn cursors_ahead(&mut self, update: &mut LogUpdate) {
+        for producers in runs(std::mem::take(&mut update.producers), item_bytes, self.limit) {
+            self.push(vec![LogUpdate { producers, ..piece(update) }]);
+        }
         for cursors in runs(std::mem::take(&mut update.cursors), cursor_bytes, self.limit) {
             let reset_cursors = std::mem::take(&mut update.reset_cursors);
             self.push(vec![LogUpdate { reset_cursors, cursors, ..piece(update) }]);

@@ -7,11 +7,11 @@ use futures::{
     future::{Either, select},
 };
 use quorate_client::{Backoff, ErrorKind};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::{
     Error, Event, Mirror, Result,
-    run::{BACKOFF, Run, back_off, jittered},
+    run::{BACKOFF, OF_THE_SOURCE, Run, back_off, jittered},
     site::Site,
     status,
 };
@@ -33,6 +33,8 @@ struct Service<'a> {
     backoff: Backoff,
     /// The topics that have outgrown the link. Each run is preceded by an attempt to extend it.
     grown: BTreeSet<String>,
+    /// Since when the active runner has been failing to read a source that answers this one.
+    active_failing_since: Option<Instant>,
 }
 
 impl Mirror {
@@ -49,6 +51,7 @@ impl Mirror {
             lost_in: 0,
             backoff: BACKOFF,
             grown: BTreeSet::new(),
+            active_failing_since: None,
         };
         let mut stop = pin!(stop);
         loop {
@@ -118,7 +121,7 @@ impl Service<'_> {
         if self.grown.is_empty() {
             return;
         }
-        match self.mirror.extend_to(Some(&self.grown)).await {
+        match self.mirror.extend_to(Some(&self.grown), &[]).await {
             Ok(_) => self.grown.clear(),
             Err(error) => {
                 self.report(Event::Partial { topics: self.grown.clone(), why: error.to_string() });
@@ -157,11 +160,18 @@ impl Service<'_> {
 
     async fn check(&mut self) -> Result<Option<(Site, Site, bool)>> {
         let mirror = self.mirror;
+        let failing_since = self.active_failing_since.take();
         // Outdated rows are safe, because the nodes check terms and runs. A missing row may be outdated, too.
         let (mut here, mut other) = match mirror.sites(false).await {
             Err(Error::NoLink(_) | Error::Mismatch(_)) => mirror.sites(true).await?,
             Err(Error::HalfExtended) => {
-                mirror.extend_to(Some(&BTreeSet::new())).await?;
+                // Adding other logs than partitions takes the permissions of an operator.
+                mirror.extend_to(Some(&BTreeSet::new()), &[]).await.map_err(|error| match error
+                    .kind()
+                {
+                    Some(ErrorKind::NotAllowed) => Error::HalfExtended,
+                    _ => error,
+                })?;
                 mirror.sites(true).await?
             }
             sites => sites?,
@@ -195,6 +205,16 @@ impl Service<'_> {
         match heard.filter(|other| Duration::from_millis(other.silent_ms) < mirror.timing.takeover)
         {
             Some(active) => {
+                let source = if reversed { &here } else { &other };
+                if active.problem.contains(OF_THE_SOURCE)
+                    && source.client.list_links(true).await.is_ok()
+                {
+                    let since = failing_since.unwrap_or_else(Instant::now);
+                    if since.elapsed() >= mirror.timing.takeover {
+                        return Ok(Some((here, other, reversed)));
+                    }
+                    self.active_failing_since = Some(since);
+                }
                 self.report(Event::Standby { runner: active.name });
                 Ok(None)
             }

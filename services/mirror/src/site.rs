@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all, try_join_all};
 use quorate_client::{
-    Client, LogInfo,
+    Client, ErrorKind, LogInfo,
     copy::{
-        Change, ChangeLinkResponse, Cut, CutEnd, LinkKey, LinkRole, LinkStatus, ListLinksResponse,
-        Open,
+        Change, ChangeLinkResponse, Cut, CutEnd, LinkKey, LinkNotice, LinkRole, LinkStatus,
+        ListLinksResponse, Open,
     },
 };
 use quorate_proto::{
@@ -225,6 +225,22 @@ impl Site {
             calls.push(async move { self.client.change_link(group, &key, change).await });
         }
         Ok(join_all(calls).await.into_iter().collect::<Result<_, _>>()?)
+    }
+
+    /// Leaves a notice for this copy's status, unless the site's release has none.
+    pub async fn notify(
+        &self,
+        notice: LinkNotice,
+        wanted: impl Fn(&LinkStatus) -> bool,
+    ) -> Result<()> {
+        match self.change(Change::Notice(notice.into()), wanted).await {
+            Err(error)
+                if matches!(error.kind(), Some(ErrorKind::Unsupported | ErrorKind::Invalid)) =>
+            {
+                Ok(())
+            }
+            result => result.map(drop),
+        }
     }
 
     /// A linearizable view of one group's logs.

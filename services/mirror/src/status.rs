@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quorate_client::{
     Client,
-    copy::{LinkStatus, ListLinksResponse, RunnerStatus},
+    copy::{LinkContact, LinkStatus, ListLinksResponse, RunnerStatus},
 };
 
 use crate::{Limits, Result, links::limits_of, site::is_copy};
@@ -42,6 +42,8 @@ pub struct Link {
     pub node_ages_ms: Vec<(u64, Option<u64>)>,
     /// At a source with a bound on loss: the age of the oldest unconfirmed append.
     pub unconfirmed_ms: Option<u64>,
+    /// At a source: the contact of the group that has heard least recently from the mirror.
+    pub contact: Option<LinkContact>,
     /// Records that the source trimmed before they were copied.
     pub skipped_records: u64,
     /// The latest report of a runner.
@@ -155,6 +157,7 @@ fn merge(answers: &[ListLinksResponse], groups: u32) -> Vec<Link> {
             age_ms: worst_age(rows.iter(), groups),
             node_ages_ms: answers.iter().map(node_age).collect(),
             unconfirmed_ms: rows.iter().filter_map(|row| row.unconfirmed_ms).max(),
+            contact: rows.iter().filter_map(|row| row.contact).max_by_key(|it| it.silent_ms),
             skipped_records: rows.iter().map(|row| row.skipped_records).sum(),
             runner: runners.min_by_key(|runner| runner.silent_ms),
             groups: rows.clone(),
@@ -168,7 +171,11 @@ fn newest(replicas: &[&LinkStatus]) -> Option<LinkStatus> {
     let row = *replicas.iter().max_by_key(|row| (row.term, !row.forced, row.run))?;
     let current = || replicas.iter().filter(|replica| replica.term == row.term);
     let runners = current().filter_map(|replica| replica.runner.clone());
+    // A node that has just restarted must not hide a long silence.
+    let contacts = || current().filter_map(|replica| replica.contact);
+    let heard = contacts().filter(|it| !it.none_yet).min_by_key(|it| it.silent_ms);
     Some(LinkStatus {
+        contact: heard.or_else(|| contacts().max_by_key(|it| it.silent_ms)),
         age_ms: current().filter_map(|replica| replica.age_ms).min(),
         runner: runners.min_by_key(|runner| runner.silent_ms),
         ..row.clone()

@@ -90,7 +90,7 @@ async fn list_whole(
         Ok::<_, Error>(site.list_matching(wanted).await?.logs)
     };
     listed.await.map_err(|error| match error.kind() {
-        Some(ErrorKind::NotAllowed | ErrorKind::Unsupported | ErrorKind::Invalid) => {
+        Some(ErrorKind::NotAllowed | ErrorKind::Unsupported | ErrorKind::Invalid) if !topics.is_empty() => {
             Error::State(format!(
                 "the cluster at {} refuses a link of all partitions of {}, and nothing was changed: \
                  {error}. That takes `replicate` on TOPIC/#, and release 0.9.0 on all nodes; with \
@@ -103,6 +103,13 @@ async fn list_whole(
     })
 }
 
+/// Each of the patterns once, in the order that an extension gives them.
+fn union<'a>(all: impl Iterator<Item = &'a String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let distinct: Vec<String> = all.filter(|pattern| seen.insert(*pattern)).cloned().collect();
+    patterns::extended(&distinct, &BTreeSet::new())
+}
+
 /// Whether all groups of both sites have the same patterns.
 pub(crate) fn agree(one: &Site, other: &Site) -> bool {
     one.rows.iter().chain(&other.rows).all(|row| row.patterns == one.rows[0].patterns)
@@ -112,13 +119,19 @@ impl Mirror {
     /// Extends the link to all partitions of the topics that it covers in part, and returns those
     /// topics. It also finishes an interrupted extension.
     pub async fn extend(&self) -> Result<BTreeSet<String>> {
-        self.extend_to(None).await
+        self.extend_to(None, &[]).await
     }
 
-    /// Like [`Self::extend`], but adds no other topics than `only`.
+    /// Like [`Self::extend`], and also adds the logs that match `patterns`.
+    pub async fn add_logs(&self, patterns: &[String]) -> Result<BTreeSet<String>> {
+        self.extend_to(None, patterns).await
+    }
+
+    /// Like [`Self::add_logs`], but adds no other topics than `only`.
     pub(crate) fn extend_to<'a>(
         &'a self,
         only: Option<&'a BTreeSet<String>>,
+        more: &'a [String],
     ) -> BoxFuture<'a, Result<BTreeSet<String>>> {
         Box::pin(async move {
             let (here, other) = self.peers(true).await?;
@@ -129,12 +142,14 @@ impl Mirror {
             let rows = || source.rows.iter().chain(&copy.rows);
             let begun: BTreeSet<String> =
                 rows().flat_map(|row| patterns::topics_in(&row.patterns)).collect();
-            let current = patterns::extended(&source.rows[0].patterns, &begun);
+            let stored = union(rows().flat_map(|row| &row.patterns));
+            let current = union(stored.iter().chain(more));
+            let has_more = current != stored;
             let mut added = source.divided_by(&current, &copy).await?;
             added.retain(|topic| only.is_none_or(|only| only.contains(topic)));
             let is_interrupted = !agree(&source, &copy);
-            if !source.feeds(&copy) && !added.is_empty() {
-                if !is_interrupted {
+            if !source.feeds(&copy) && (has_more || !added.is_empty()) {
+                if has_more || !is_interrupted {
                     return Err(Error::State(format!(
                         "link {:?} is changing its writing site; finish the switch or the rejoin first",
                         self.name
@@ -144,10 +159,17 @@ impl Mirror {
                 added.clear();
             }
             let wanted = patterns::extended(&current, &added);
-            if !added.is_empty() {
+            if has_more || !added.is_empty() {
                 check_whole(&source, &copy, &wanted).await?;
             } else if !is_interrupted {
                 return Ok(added);
+            }
+            // Only a group of the format level that extensions need shows its contact.
+            if has_more && source.rows.iter().any(|row| row.contact.is_none()) {
+                return Err(Error::State(
+                    "adding logs needs release 0.9.0 on all nodes of the source, and no unfinished \
+                     switch; nothing was changed".to_owned(),
+                ));
             }
             // The copy is first, because another link may have a partition there.
             for site in [&copy, &source] {
@@ -163,7 +185,9 @@ impl Mirror {
                 }
                 try_join_all(calls).await?;
             }
-            self.emit(Event::Extended { topics: added.clone() });
+            if !added.is_empty() {
+                self.emit(Event::Extended { topics: added.clone() });
+            }
             Ok(added)
         })
     }

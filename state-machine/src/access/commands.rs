@@ -95,17 +95,7 @@ impl AccessChange {
         }
         out.push(u8::from(self.audit.is_some()));
         if let Some(batch) = &self.audit {
-            let part = AppendPart {
-                log: owned(AUDIT_LOG),
-                expected_offset: None,
-                writer_epoch: None,
-                producer: None,
-                incarnation: None,
-                batch: batch.clone(),
-                keys: None,
-                counting: None,
-            };
-            part.encode(out);
+            audit_part(batch.clone()).encode(out);
         }
     }
 
@@ -247,8 +237,21 @@ impl<'a> AccessView<'a> {
     }
 }
 
+pub(crate) fn audit_part(batch: Batch) -> AppendPart {
+    AppendPart {
+        log: owned(AUDIT_LOG),
+        expected_offset: None,
+        writer_epoch: None,
+        producer: None,
+        incarnation: None,
+        batch,
+        keys: None,
+        counting: None,
+    }
+}
+
 /// Appends to the audit log, which is created on first use and has no owner.
-fn record<V: View>(
+pub(crate) fn record<V: View>(
     session: &mut Session<'_, V>,
     context: Context<'_>,
     part: &PartView<'_>,

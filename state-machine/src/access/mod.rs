@@ -22,7 +22,7 @@ pub use self::{
     rules::{Action, Actions, Logs, NoLogs, Rule},
 };
 
-/// The log that each change of the table of principals is recorded in. Only such changes append to it,
+/// The log that each change of principals or links is recorded in. Only such changes append to it,
 /// and its records can't be trimmed before they are as old as [`AUDIT_KEPT_MS`].
 pub const AUDIT_LOG: &str = "_quorate/audit";
 

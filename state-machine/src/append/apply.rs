@@ -100,7 +100,7 @@ pub(crate) fn apply<V: View>(
         }
     }
     let changed = new_parts.iter().filter(|part| !part.is_guard()).map(|part| part.log);
-    let bounds = match mirror::loss::check(session, changed)? {
+    let bounds = match mirror::loss::check(session, changed, context.at.term)? {
         Ok(bounds) => bounds,
         Err(refused) => return Ok(Done::refused(session.log(parts[0].log)?, refused)),
     };

@@ -32,6 +32,8 @@ pub(crate) struct Cached<T> {
 pub(crate) struct Session<'v, V> {
     pub(crate) view: &'v V,
     pub(crate) group: GroupMeta,
+    /// The leader's wall-clock time for the current entry.
+    pub(crate) wall: TimestampMs,
     logs: BTreeMap<LogName, Cached<LogMeta>>,
     pub(crate) producers: BTreeMap<(Incarnation, ProducerId), Cached<Head>>,
     access: Option<AccessMeta>,
@@ -65,6 +67,7 @@ impl<'v, V: View> Session<'v, V> {
         Ok(Self {
             view,
             group,
+            wall: TimestampMs(0),
             logs: BTreeMap::new(),
             producers: BTreeMap::new(),
             access: None,
@@ -103,6 +106,7 @@ impl<'v, V: View> Session<'v, V> {
         timestamp: TimestampMs,
         tenure: Option<Tenure>,
     ) {
+        self.wall = timestamp;
         self.group.log_time = self.group.log_time.max(timestamp);
         if self.has(FormatLevel::PRODUCERS) {
             let elected = self.group.clock.term() != term;

@@ -1,4 +1,4 @@
-//! Cursors in copies of logs. A copy has no claims: records that were with workers are handed out again.
+//! Cursors in copies of logs. Such a copy has no claims; only a mirror adds [`Leases`](super::Leases).
 
 use std::collections::BTreeSet;
 

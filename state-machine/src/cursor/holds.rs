@@ -108,6 +108,10 @@ pub(crate) fn held<V: View>(
         let cursor = load(session, of, name)?.ok_or_else(|| {
             ViewError::corrupt(format!("cursor {name:?}"), "it keeps records and is missing")
         })?;
+        // The source has respected the holds of the cursors that were copied from it.
+        if log.mirroring.copy.is_some() && !super::mirror::is_local(session, of, name)? {
+            continue;
+        }
         if cursor.position >= first {
             continue;
         }

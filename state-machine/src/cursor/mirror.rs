@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Cursor, Summary, apply};
+use super::{Cursor, CursorName, Summary, apply};
 use crate::{
     apply::{Done, Session},
     archive::CURSOR_PREFIX,
     command::{CursorId, LogUpdate},
     copy::LEAP,
     keys::{self, CURSOR, HOLD, OWN_CURSOR},
+    level::FormatLevel,
     limits::{MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
     logs,
     outcome::Refused,
@@ -20,7 +21,7 @@ use crate::{
     view::{View, ViewError},
 };
 
-fn is_local<V: View>(
+pub(super) fn is_local<V: View>(
     session: &Session<'_, V>,
     of: Incarnation,
     name: &str,
@@ -94,9 +95,12 @@ pub(crate) fn leap_claims<V: View>(
 ) -> Result<(), ViewError> {
     for (name, row) in rows(session, CURSOR, of)? {
         let mut cursor = Cursor::decode(&row).map_err(ViewError::damaged("the row of a cursor"))?;
-        // A sealed source still has the claims that it granted itself.
         if !is_local(session, of, &name)? {
-            cursor = Cursor::from_copy(cursor.copy()).unwrap_or(cursor);
+            if session.has(FormatLevel::SAFEGUARDS) {
+                cursor.revoke_claims();
+            } else {
+                cursor = Cursor::from_copy(cursor.copy()).unwrap_or(cursor);
+            }
         }
         cursor.next_claim = cursor.next_claim.saturating_add(LEAP);
         apply::store(session, of, &name, Some(&cursor));
@@ -122,6 +126,11 @@ pub(crate) fn check<V: View>(
     if !update.cursors.iter().all(|(name, _)| names.insert(name) && is_valid(name.as_str())) {
         let why = "a cursor appears twice, or is an archiver's";
         return Ok(Some(Refused::BadCopy { log, why }));
+    }
+    let leases_of = |name: &CursorName| update.source.as_ref()?.handover.leases.get(name);
+    if update.cursors.iter().any(|(name, cursor)| leases_of(name).is_some_and(|it| !it.fit(cursor)))
+    {
+        return Ok(Some(Refused::BadCopy { log, why: "a cursor has the claims of another" }));
     }
     let mut after = apply::summary(session, of)?;
     for (name, cursor) in &update.cursors {
@@ -159,7 +168,13 @@ pub(crate) fn update<V: View>(
     }
     for (name, cursor) in &update.cursors {
         assert!(cursor.claims.is_empty(), "a copied cursor has no claims");
-        replace(session, of, name.as_str(), Some(cursor.clone()), &mut summary)?;
+        let handover =
+            &update.source.as_ref().expect("only a log that exists has cursors").handover;
+        let cursor = match handover.leases.get(name) {
+            Some(leases) => leases.added_to(cursor, handover.lease_clock_ms, session.lease_time()),
+            None => cursor.clone(),
+        };
+        replace(session, of, name.as_str(), Some(cursor), &mut summary)?;
     }
     if next_claim > 1 {
         summary.first_claim = summary.first_claim.max(next_claim);
@@ -183,6 +198,7 @@ fn replace<V: View>(
     {
         // The workers of the cursor that it replaces must lose their claims permanently.
         new.next_claim = new.next_claim.max(old.next_claim);
+        new.revoke_claims();
         session.set_row(keys::cursor(OWN_CURSOR, of, name), None);
     }
     let holds =

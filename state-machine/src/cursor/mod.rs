@@ -13,6 +13,7 @@
 //! - `copy`: cursors in copies of logs.
 //! - `holds`: how cursors affect retention.
 //! - `deliveries`: which claims don't count as deliveries.
+//! - `leases`: the claims and retry delays that a mirror copies.
 //! - `messages`: what workers send, and the answers.
 //! - `missed`: records that are trimmed before they are acknowledged.
 //! - `pieces`: which claim holds which records of a shared cursor.
@@ -26,6 +27,7 @@ pub(crate) mod commit;
 pub(crate) mod copy;
 mod deliveries;
 pub(crate) mod holds;
+mod leases;
 mod messages;
 pub(crate) mod mirror;
 mod missed;
@@ -47,6 +49,7 @@ use self::{
 };
 pub use self::{
     copy::{CursorCopy, Delivered},
+    leases::Leases,
     messages::{Ack, AckRefused, Ask, Claimed, Start},
     missed::Missed,
 };

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{Link, LinkKey, LinkLimits, LinkName, Moment, Role, link};
+use super::{
+    Handover, Link, LinkKey, LinkLimits, LinkName, Moment, Notice, Role, audit, contact, link,
+    notes,
+};
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
@@ -16,7 +19,7 @@ use crate::{
     cursor::{Cursor, CursorName},
     level::FormatLevel,
     limits::{MAX_COPIED_NUMBER, MAX_LANES, MAX_MIRRORED_LOGS},
-    outcome::Mirrored,
+    outcome::{Appended, Mirrored},
     retention::Retention,
     table::{Limits, Rows},
     types::{Incarnation, LogIndex, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
@@ -24,7 +27,7 @@ use crate::{
 };
 
 const CHANGE_LINK: u8 = 30;
-/// [`CHANGE_LINK`], with topics' patterns and [`LinkChange::Extend`].
+/// [`CHANGE_LINK`], with topics' patterns and the changes from [`LinkChange::Extend`] on.
 const CHANGE_LINK_TOPICS: u8 = 64;
 const MIRROR: u8 = 31;
 /// [`MIRROR`], with what concerns its table after each log.
@@ -32,6 +35,7 @@ const MIRROR_TABLES: u8 = 36;
 /// [`MIRROR_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
 const MIRROR_KAFKA: u8 = 43;
 /// [`MIRROR_KAFKA`], with the additional limits after each table. Its records may have their own.
+/// Each source ends with its [`Handover`].
 const MIRROR_EXPIRING: u8 = 56;
 
 /// Changes the group's part of a link. Each change may be repeated.
@@ -74,19 +78,22 @@ pub enum LinkChange {
         at: Moment,
     },
     Delete,
-    /// Gives the link the patterns of the command's key, which complete its topics.
+    /// Gives the link the patterns of the command's key, which add to its own.
     Extend,
+    /// Tells a copy about the other site.
+    Notify(Notice),
 }
 
 impl ChangeLink {
     /// Whether it needs [`FormatLevel::SAFEGUARDS`].
     #[must_use]
     pub fn concerns_topics(&self) -> bool {
-        self.change == LinkChange::Extend || self.key.topics().next().is_some()
+        matches!(self.change, LinkChange::Extend | LinkChange::Notify(_))
+            || self.key.topics().next().is_some()
     }
 }
 
-answer!(ChangeLink => LinkChanged(link: Option<Box<Link>>, renamed: Vec<Incarnation>));
+answer!(ChangeLink => LinkChanged(link: Option<Box<Link>>, renamed: Vec<Incarnation>, audited: Vec<Appended>));
 
 /// An epoch, a claim number or a term from another site. The rest of the range is left for this site to count on.
 fn copied_number(number: u64) -> Result<u64, Malformed> {
@@ -111,6 +118,7 @@ impl Replicated for ChangeLink {
             LinkChange::Confirm { index, at } => (7, &[index.0, at.clock.0, at.led_ms]),
             LinkChange::Delete => (8, &[]),
             LinkChange::Extend => (9, &[]),
+            LinkChange::Notify(notice) => (30, &[notice as u64]),
         };
         out.push(kind);
         numbers.iter().for_each(|number| put_varint(out, *number));
@@ -144,6 +152,9 @@ impl Replicated for ChangeLink {
             },
             8 => LinkChange::Delete,
             9 if kind == CHANGE_LINK_TOPICS => LinkChange::Extend,
+            30 if kind == CHANGE_LINK_TOPICS => {
+                LinkChange::Notify(Notice::with_number(input.varint()?)?)
+            }
             _ => return Err(Malformed("a change of a link that this build does not know")),
         };
         Ok(Self { key, change })
@@ -157,7 +168,19 @@ impl Replicated for ChangeLink {
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
-        super::roles::apply(session, context, self)
+        let before = session.links()?.iter().find(|link| link.key.name == self.key.name).cloned();
+        let done = super::roles::apply(session, context, self)?;
+        let mut audited = Vec::new();
+        if let Ok((after, _)) = &done.result
+            && session.has(FormatLevel::SAFEGUARDS)
+        {
+            if let Some(link) = after {
+                contact::follow(session, context, self.change, before.as_ref(), link)?;
+                notes::follow(session, self.change, before.as_ref(), link);
+            }
+            audited = audit::record(session, context, before.as_ref(), after.as_deref())?;
+        }
+        Ok(done.map(|(link, renamed)| (link, renamed, audited)))
     }
 }
 
@@ -213,6 +236,7 @@ pub struct SourceLog {
     /// `None` for an ordinary log.
     pub table: Option<Limits>,
     pub attributes: Option<Versioned>,
+    pub handover: Handover,
 }
 
 impl SourceLog {
@@ -246,6 +270,7 @@ impl SourceLog {
             },
             table: None,
             attributes: None,
+            handover: Handover::default(),
         })
     }
 }
@@ -261,6 +286,9 @@ impl LogUpdate {
 
     /// The lowest level that has all of its forms.
     fn level(&self) -> FormatLevel {
+        if self.source.as_ref().is_some_and(|source| source.handover != Handover::default()) {
+            return FormatLevel::SAFEGUARDS;
+        }
         let own = if self.attributes().is_some() || has_commit(&self.cursors) {
             FormatLevel::KAFKA
         } else {
@@ -289,6 +317,7 @@ impl LogUpdate {
         }
         if level >= FormatLevel::SAFEGUARDS {
             self.table().iter().for_each(|limits| limits.encode_additions(out));
+            self.source.iter().for_each(|source| source.handover.encode(out));
         }
     }
 
@@ -322,6 +351,9 @@ impl LogUpdate {
             && let Some(SourceLog { table: Some(limits), .. }) = &mut this.source
         {
             limits.read_additions(input)?;
+        }
+        if let Some(source) = this.source.as_mut().filter(|_| kind == MIRROR_EXPIRING) {
+            source.handover = Handover::read(input)?;
         }
         let highest = match kind {
             MIRROR_EXPIRING => FormatLevel::SAFEGUARDS,

@@ -18,7 +18,7 @@ const FORM: u8 = 1;
 /// The row about links, if one has a topic's pattern.
 const FORM_TOPICS: u8 = 2;
 
-/// What is the same at both sites, and changes only when the link is extended to whole topics.
+/// What is the same at both sites, and changes only when the link is extended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkKey {
     pub name: LinkName,
@@ -107,16 +107,20 @@ impl LinkKey {
         self.patterns.iter().filter_map(|pattern| pattern.strip_suffix(topic::SUFFIX))
     }
 
-    /// Whether this is the link `earlier`, with the rest of some topics that it covers in part.
+    /// Whether this is the link `earlier`, with at least its logs.
     pub(super) fn extends(&self, earlier: &Self) -> bool {
         let keeps_all = earlier
             .patterns
             .iter()
             .all(|old| self.patterns.contains(old) || self.topics().any(|topic| topic == &**old));
-        let only_completes = self.patterns.iter().all(|new| {
+        self.id == earlier.id && keeps_all
+    }
+
+    /// Whether it adds only the rest of some topics that `earlier` covers in part.
+    pub(super) fn only_completes(&self, earlier: &Self) -> bool {
+        self.patterns.iter().all(|new| {
             earlier.patterns.contains(new) || new.ends_with(topic::SUFFIX) && earlier.overlaps(new)
-        });
-        self.id == earlier.id && keeps_all && only_completes
+        })
     }
 
     /// Whether a name can match both the link and `pattern`.

@@ -1,18 +1,21 @@
 //! The bound on loss: a source refuses appends while its mirror has not confirmed older ones.
 //!
 //! One row for each link has the time of the oldest append that may be unconfirmed, and the entry of the newest. So an
-//! isolated source stops for all logs of the link at once, and an idle one needs no confirmations.
+//! isolated source stops for all logs of the link at once. From
+//! [`FormatLevel::SAFEGUARDS`] on, the bound also counts from the last [`contact`], so that an idle
+//! source stops too.
 
 use super::{
-    Link, Role,
+    Link, Role, contact,
     link::{decode_numbers, encode_numbers},
 };
 use crate::{
     apply::Session,
     attributes,
     keys::{self, Key},
+    level::FormatLevel,
     outcome::Refused,
-    types::{LogIndex, TimestampMs},
+    types::{LogIndex, Term, TimestampMs},
     values::GroupMeta,
     view::{View, ViewError},
 };
@@ -30,12 +33,13 @@ impl Moment {
         Self { clock: group.clock.now(), led_ms: group.led_ms }
     }
 
-    pub(crate) fn ms_since(self, earlier: Self) -> u64 {
+    #[must_use]
+    pub fn ms_since(self, earlier: Self) -> u64 {
         self.clock.0.saturating_sub(earlier.clock.0).max(self.led_ms.saturating_sub(earlier.led_ms))
     }
 
     /// This moment, but on neither clock earlier than `from` or later than `to`.
-    fn between(self, from: Self, to: Self) -> Self {
+    pub(super) fn between(self, from: Self, to: Self) -> Self {
         Self {
             clock: self.clock.min(to.clock).max(from.clock),
             led_ms: self.led_ms.min(to.led_ms).max(from.led_ms),
@@ -84,10 +88,11 @@ fn unrelated<'a, V: View>(
     Ok(found)
 }
 
-/// Checks a new append to these logs.
+/// Checks a new append to these logs, in an entry of `term`.
 pub(crate) fn check<'a, V: View>(
     session: &mut Session<'_, V>,
     logs: impl Iterator<Item = &'a str> + Clone,
+    term: Term,
 ) -> Result<Result<Bounds, Refused>, ViewError> {
     let level = session.group.level;
     let logs = logs.filter(move |log| !super::site_local::is_site_local(level, log));
@@ -106,7 +111,10 @@ pub(crate) fn check<'a, V: View>(
     let (now, mut bounds) = (Moment::of(&session.group), Vec::new());
     for (id, link, limit_ms) in links {
         let since = decode(session.row(&key(id))?.as_deref())?.map_or(now, |(since, _)| since);
-        let behind_ms = now.ms_since(since);
+        let mut behind_ms = now.ms_since(since);
+        if session.has(FormatLevel::SAFEGUARDS) {
+            behind_ms = behind_ms.max(contact::age_ms(session, id, term)?);
+        }
         if behind_ms > limit_ms {
             return Ok(Err(Refused::MirrorBehind { link, behind_ms, limit_ms }));
         }
@@ -137,4 +145,12 @@ pub(super) fn confirm<V: View>(
         None => {}
     }
     Ok(())
+}
+
+/// Explains the age in a refusal.
+pub(crate) fn describe_lag(behind_ms: u64) -> String {
+    match behind_ms {
+        u64::MAX => "the leader's clock has gone back since the last contact".to_owned(),
+        _ => format!("it may be {behind_ms} ms behind"),
+    }
 }

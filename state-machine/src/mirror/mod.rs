@@ -7,18 +7,29 @@
 //! - `roles`: creating a link, and changing the writing site.
 //! - `update`: applying a source's changes to copies.
 //! - `site_local`: the logs that belong to no link.
-//! - `loss`: the bound on what a source may have that its mirror lacks.
+//! - `loss`: the bound on what a source may have that its mirror lacks; `contact`: where it counts from.
+//! - `handover`: the claims and producers that applications need after a switch.
+//! - `holds`: how cursors of the mirror's site delay trims.
+//! - `audit`, `notes`: what is recorded for operators.
 
+mod audit;
 pub(crate) mod commands;
+pub(crate) mod contact;
+mod handover;
+pub(crate) mod holds;
 pub(crate) mod link;
 pub(crate) mod loss;
+pub(crate) mod notes;
 mod roles;
 pub(crate) mod site_local;
 mod update;
 
 pub use self::{
+    contact::Contact,
+    handover::Handover,
     link::{Fork, Link, LinkKey, LinkLimits, LinkName, Role},
     loss::Moment,
+    notes::Notice,
 };
 use crate::{
     apply::Session,
@@ -26,7 +37,7 @@ use crate::{
     codec::{Input, Malformed, owned, put_option, put_text, put_varint},
     outcome::Refused,
     topic,
-    types::{Incarnation, LogIndex},
+    types::{Incarnation, LogIndex, Offset},
     view::{View, ViewError},
 };
 
@@ -49,26 +60,38 @@ pub struct CopyOf {
     pub replaced_at: LogIndex,
     /// Other changes of the same cut are still to come.
     pub partial: bool,
+    /// Where the source begins, while this copy has earlier records.
+    pub source_start: Option<Offset>,
 }
+
+/// The first byte of a stored [`CopyOf`] that ends with the source's start. Other copies have a 1.
+const HELD_COPY: u8 = 2;
 
 impl Mirroring {
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         put_option(out, self.shown.map(|shown| shown.0));
-        out.push(u8::from(self.copy.is_some()));
+        let is_held = self.copy.as_ref().is_some_and(|copy| copy.source_start.is_some());
+        out.push(if is_held { HELD_COPY } else { u8::from(self.copy.is_some()) });
         if let Some(copy) = &self.copy {
             put_text(out, copy.link.as_str());
             put_varint(out, copy.generation);
             put_varint(out, copy.replaced_at.0);
             out.push(u8::from(copy.partial));
+            copy.source_start.iter().for_each(|start| put_varint(out, start.0));
         }
     }
 
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let shown = input.option()?.map(Incarnation);
-        let copy = input.flag()?.then(|| {
+        let form = input.u8()?;
+        if form > HELD_COPY {
+            return Err(Malformed("a kind of copy that this build does not know"));
+        }
+        let copy = (form > 0).then(|| {
             let (link, generation) = (link::name(input)?, input.varint()?);
             let (replaced_at, partial) = (LogIndex(input.varint()?), input.flag()?);
-            Ok(Box::new(CopyOf { link, generation, replaced_at, partial }))
+            let source_start = if form == HELD_COPY { Some(Offset(input.varint()?)) } else { None };
+            Ok(Box::new(CopyOf { link, generation, replaced_at, partial, source_start }))
         });
         Ok(Self { shown, copy: copy.transpose()? })
     }

@@ -2,7 +2,8 @@
 
 use super::{CopyOf, Fork, Link, LinkKey, Role, loss};
 use crate::{
-    apply::{Applied, Context, Done, Session},
+    access::Action,
+    apply::{Context, Done, Session},
     command::{ChangeLink, LinkChange},
     copy::LEAP,
     cursor, keys,
@@ -14,11 +15,14 @@ use crate::{
     view::{View, ViewError},
 };
 
+/// The link after a change, and the logs that got new incarnations.
+type Changed = (Option<Box<Link>>, Vec<Incarnation>);
+
 pub(super) fn apply<V: View>(
     session: &mut Session<'_, V>,
     context: Context<'_>,
     ChangeLink { key, change }: &ChangeLink,
-) -> Applied<ChangeLink> {
+) -> Result<Done<Changed>, ViewError> {
     let mut others = session.links()?.to_vec();
     let found =
         others.iter().position(|link| link.key.name == key.name).map(|at| others.remove(at));
@@ -89,7 +93,13 @@ pub(super) fn apply<V: View>(
         }
         (LinkChange::Rejoined { term }, Role::Source) if term == link.term => link.forced = false,
         (LinkChange::Extend, _) if link.key == *key => {}
+        (LinkChange::Notify(_), Role::Copy) => {}
         (LinkChange::Extend, role) => {
+            if !key.only_completes(&link.key)
+                && let Some(refused) = obstacle_to_more_logs(session, context, key, role)?
+            {
+                return Ok(Done::refused(None, refused));
+            }
             link.key = key.clone();
             if let Some(why) = clash(&link, &others) {
                 return refuse(why);
@@ -162,6 +172,33 @@ fn forget_proofs<V: View>(
     Ok(())
 }
 
+/// Adding logs to a link has the conditions of a new link for them.
+fn obstacle_to_more_logs<V: View>(
+    session: &mut Session<'_, V>,
+    context: Context<'_>,
+    key: &LinkKey,
+    role: Role,
+) -> Result<Option<Refused>, ViewError> {
+    let action = Action::Operate;
+    if let Some(name) = context.principal
+        && session.principal(name)?.is_some_and(|principal| !principal.may(action, None))
+    {
+        return Ok(Some(Refused::NotAllowed {
+            principal: Some(name.to_owned()),
+            action,
+            log: None,
+        }));
+    }
+    if role == Role::Source {
+        return Ok(None);
+    }
+    let own = session.logs_of(key)?.into_iter().find(|(_, log)| log.mirroring.copy.is_none());
+    Ok(own.map(|(name, _)| Refused::LinkState {
+        link: key.name.clone(),
+        why: format!("log {name:?} exists here, and a mirror overwrites nothing"),
+    }))
+}
+
 fn obstacle_to_creation<V: View>(
     session: &mut Session<'_, V>,
     link: &Link,
@@ -208,7 +245,8 @@ fn seal<V: View>(session: &mut Session<'_, V>, link: &Link) -> Result<(), ViewEr
             retention::apply::set_due(session, &mut log, None);
             let partial = log.mirroring.copy.is_some_and(|copy| copy.partial);
             let (link, generation) = (link.key.name.clone(), link.generation);
-            let copy = CopyOf { link, generation, replaced_at: LogIndex(0), partial };
+            let copy =
+                CopyOf { link, generation, replaced_at: LogIndex(0), partial, source_start: None };
             log.mirroring.copy = Some(Box::new(copy));
             session.set_log(name.as_str(), Some(log));
         }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{
-    CopyOf, Fork, Link, Role,
+    CopyOf, Fork, Link, Role, holds,
     link::{decode_numbers, encode_numbers},
+    notes,
 };
 use crate::{
     access::Action,
@@ -15,10 +16,11 @@ use crate::{
     command::{CopiedBatch, LogUpdate, MirrorLogs, SourceLog},
     copy::{self, INCARNATIONS},
     cursor, keys,
+    level::FormatLevel,
     limits::MAX_LOGS_PER_GROUP,
     logs,
     outcome::{Mirrored, Refused},
-    retention::Retained,
+    retention::{self, Retained},
     table::{
         Table,
         compaction::{self, backlog},
@@ -164,6 +166,9 @@ fn check<'a, V: View>(
     if update.cursors.iter().any(|(_, cursor)| cursor.next() > next) {
         return invalid("a cursor is past its end");
     }
+    if !source.handover.producers.iter().all(|producer| producer.ends_by(next)) {
+        return invalid("a producer is past its end");
+    }
     if let Some(refused) = cursor::mirror::check(session, log.incarnation, update)? {
         return Ok(Err(refused));
     }
@@ -195,9 +200,8 @@ fn write<V: View>(
         let fork = Fork { incarnation, next_offset: log.next_offset, promoted };
         session.set_row(keys::fork(name), Some(fork.encode().into()));
     }
-    if source.start > log.start_offset || source.incarnation != log.shown() {
-        done.changed.push(log.incarnation);
-    }
+    let start_before = log.start_offset;
+    log.trimmed_on_request = source.trimmed_on_request;
     compaction::adopt_with(
         session,
         &mut log,
@@ -208,15 +212,19 @@ fn write<V: View>(
     if source.start > log.start_offset {
         let start = match skips || update.rows.reset {
             true => source.start.min(log.next_offset),
-            false => backlog::allowed_start(&log, source.start),
+            false => holds::allowed_start(session, name, &log, source.start)?,
         };
         let trim = session.trim_to(name, &log, start)?;
         session.remove_batches(name, &mut log, &trim)?;
     }
     if skips {
+        notes::skipped(session, link.key.id, source);
         link.skipped_records =
             link.skipped_records.saturating_add(source.start.0 - log.next_offset.0);
         (log.start_offset, log.next_offset) = (source.start, source.start);
+    }
+    if log.start_offset != start_before || source.incarnation != log.shown() {
+        done.changed.push(log.incarnation);
     }
     update.rows.write(session, &mut log, skips || update.rows.reset)?;
     copy::apply::write_batches(session, &mut log, batches, &mut done.batches)?;
@@ -225,10 +233,17 @@ fn write<V: View>(
     log.mirroring.shown = Some(source.incarnation);
     log.mirroring.copy.as_mut().expect("only copies are updated").partial = update.partial;
     (log.writer_epoch, log.read_level) = (source.writer_epoch, source.read_level);
-    (log.trimmed_on_request, log.owner) = (source.trimmed_on_request, source.owner.clone());
-    assert!(log.retained.is_none_or(|r| r.due.is_none()), "a copy's retention is never due");
+    log.owner = source.owner.clone();
+    retention::apply::unschedule(session, &log);
     log.retained =
         source.retention.map(|retention| Retained { retention, since: source.created, due: None });
+    holds::schedule(session, &mut log, source.start);
+    if session.has(FormatLevel::SAFEGUARDS) {
+        log.archive_reads = source.handover.archive_reads;
+    }
+    for producer in &source.handover.producers {
+        producer.store(session, &mut log)?;
+    }
     attributes::store(session, &mut log, source.attributes.as_ref())?;
     cursor::mirror::update(session, log.incarnation, update, source.next_claim)?;
     if is_new {
@@ -262,6 +277,12 @@ fn create<V: View>(
     let mut log = empty(incarnation, source);
     let (link, generation) = (link.key.name.clone(), link.generation);
     log.mirroring.shown = Some(source.incarnation);
-    log.mirroring.copy = Some(Box::new(CopyOf { link, generation, replaced_at, partial: false }));
+    log.mirroring.copy = Some(Box::new(CopyOf {
+        link,
+        generation,
+        replaced_at,
+        partial: false,
+        source_start: None,
+    }));
     log
 }

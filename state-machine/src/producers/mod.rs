@@ -11,10 +11,14 @@
 
 pub(crate) mod apply;
 pub(crate) mod commands;
+pub(crate) mod copy;
 mod counted;
 
 pub(crate) use self::counted::Order;
-pub use self::counted::{Counted, Counting, SEQUENCES};
+pub use self::{
+    copy::ProducerCopy,
+    counted::{Counted, Counting, SEQUENCES},
+};
 use crate::{
     codec::{Input, Malformed, put_varint},
     limits::{COUNTED_WINDOW, PRODUCER_BUCKET_MS, PRODUCER_TTL_MS, PRODUCER_WINDOW},

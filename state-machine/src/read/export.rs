@@ -1,16 +1,23 @@
 //! What copies and archives need to know, in addition to what clients see.
 
-use std::ops::ControlFlow::{Break, Continue};
+use std::{
+    collections::BTreeMap,
+    ops::{
+        ControlFlow::{Break, Continue},
+        Range,
+    },
+};
 
 use super::Reader;
 use crate::{
     Malformed,
     access::PrincipalName,
     archive::{self, CURSOR_PREFIX, Report},
-    cursor::{Cursor, CursorCopy, CursorName, Summary},
+    cursor::{Cursor, CursorCopy, CursorName, Leases, Summary},
     keys::{self, CURSOR},
     outcome::LogDescription,
-    types::WriterEpoch,
+    producers::{self, ProducerCopy},
+    types::{Offset, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -21,6 +28,8 @@ pub struct Exported {
     pub owner: Option<PrincipalName>,
     /// Sorted by name, without those of archivers.
     pub cursors: Vec<(CursorName, CursorCopy)>,
+    /// What a mirror adds to those cursors.
+    pub leases: BTreeMap<CursorName, Leases>,
     /// Above the number of every claim that the log has granted.
     pub next_claim: u64,
 }
@@ -36,6 +45,18 @@ impl<V: View> Reader<V> {
     pub fn archives(&self) -> Result<Vec<(CursorName, Report)>, ViewError> {
         let row = self.view.get(&keys::archives())?;
         archive::row::decode(row.as_deref()).map_err(ViewError::damaged("the row about archives"))
+    }
+
+    /// The producers of a log in this view that have a remembered append which begins in `offsets`.
+    pub fn producers_in(
+        &self,
+        log: &LogDescription,
+        offsets: &Range<Offset>,
+    ) -> Result<Vec<ProducerCopy>, ViewError> {
+        if log.producers == 0 || offsets.is_empty() {
+            return Ok(Vec::new());
+        }
+        producers::copy::export(&self.view, log.incarnation, offsets)
     }
 
     /// `log` is a description from this view.
@@ -55,6 +76,7 @@ impl<V: View> Reader<V> {
                 name => {
                     let name = CursorName::new(name).map_err(|_| Malformed("no valid name"))?;
                     let cursor = Cursor::decode(row)?;
+                    exported.leases.extend(cursor.leases().map(|leases| (name.clone(), leases)));
                     exported.cursors.push((name, cursor.copy()));
                     cursor.next_claim()
                 }

@@ -5,8 +5,8 @@ use std::ops::ControlFlow::{Break, Continue};
 use super::Reader;
 use crate::{
     keys,
-    mirror::{Fork, Link, LinkKey, Moment, loss},
-    types::LogName,
+    mirror::{Contact, Fork, Link, LinkKey, Moment, Notice, contact, loss, notes},
+    types::{LogName, TimestampMs},
     view::{View, ViewError},
 };
 
@@ -30,6 +30,28 @@ impl<V: View> Reader<V> {
     pub fn unconfirmed_ms(&self, link: &LinkKey) -> Result<Option<u64>, ViewError> {
         let row = self.view.get(&loss::key(link.id))?;
         Ok(loss::decode(row.as_deref())?.map(|(since, _)| self.moment().ms_since(since)))
+    }
+
+    /// The last contact with the link's mirror that an entry has recorded.
+    pub fn contact(&self, link: &LinkKey) -> Result<Option<Contact>, ViewError> {
+        contact::decode(self.view.get(&contact::key(link.id))?.as_deref())
+    }
+
+    /// What this copy was told about the other site.
+    pub fn notice(&self, link: &LinkKey) -> Result<Notice, ViewError> {
+        notes::notice(&self.view, link.id)
+    }
+
+    /// When the link last skipped records that had expired at its source.
+    pub fn last_skip(&self, link: &LinkKey) -> Result<Option<Moment>, ViewError> {
+        notes::last_skip(&self.view, link.id)
+    }
+
+    /// The age of a moment at the wall-clock time `wall`. The group's clocks move only with entries.
+    #[must_use]
+    pub fn age_at(&self, moment: Moment, wall: TimestampMs) -> u64 {
+        let idle_ms = wall.0.saturating_sub(self.group.log_time.0);
+        self.moment().ms_since(moment).saturating_add(idle_ms)
     }
 
     /// The log of this name as of its last forced promotion.

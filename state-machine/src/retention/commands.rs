@@ -11,7 +11,7 @@ use crate::{
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{DeleteLog, Kinds, Replicated, Request, answer},
     level::FormatLevel,
-    logs,
+    logs, mirror,
     outcome::{Accepted, LogDescription},
     planted,
     table::compaction::{self, backlog},
@@ -25,7 +25,7 @@ pub(crate) const RETAIN: u8 = 14;
 const SET_QUEUE_RETENTION: u8 = 25;
 
 /// Time until the next check of a log whose records a cursor or a backlog holds.
-const HELD_MS: u64 = 10_000;
+pub(crate) const HELD_MS: u64 = 10_000;
 
 /// Sets a log's retention.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +121,9 @@ impl Replicated for Retain {
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let (name, incarnation) = (self.name.as_str(), self.incarnation);
+        if let Some(accepted) = mirror::holds::retain(session, name)? {
+            return Ok(Done::accepted(session.log(name)?, accepted));
+        }
         // Nodes name the log by the number in its keys.
         let stored = session.log(name)?.filter(|log| log.incarnation == incarnation);
         let shown = stored.map_or(incarnation, |log| log.shown());

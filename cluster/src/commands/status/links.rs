@@ -24,6 +24,9 @@ pub(super) struct LinkView<'a> {
     behind_records: Option<u64>,
     skipped_records: u64,
     unconfirmed_ms: Option<u64>,
+    /// At a source: for how long this node has not heard of the mirror.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    silent_ms: Option<u64>,
     /// Why the runner can't copy.
     problem: Option<&'a str>,
 }
@@ -53,6 +56,7 @@ pub(super) fn of(status: &StatusResponse) -> Vec<LinkView<'_>> {
             behind_records: working.and_then(|runner| runner.behind_records),
             skipped_records: rows.iter().map(|row| row.skipped_records).sum(),
             unconfirmed_ms: rows.iter().filter_map(|row| row.unconfirmed_ms).max(),
+            silent_ms: rows.iter().filter_map(|row| Some(row.contact?.silent_ms)).max(),
             problem: runner.map(|runner| runner.problem.as_str()).filter(|text| !text.is_empty()),
         }
     });
@@ -68,6 +72,7 @@ pub(super) fn table(answers: &[NodeAnswer]) -> Table {
         ("BEHIND", Align::Right),
         ("SKIPPED", Align::Right),
         ("UNCONFIRMED", Align::Right),
+        ("LAST CONTACT", Align::Right),
     ]);
     let time = |ms: u64| Cell::from(units::duration(Duration::from_millis(ms)));
     for status in answered(answers) {
@@ -84,6 +89,7 @@ pub(super) fn table(answers: &[NodeAnswer]) -> Table {
                 link.behind_records.map_or_else(absent, Cell::from),
                 link.skipped_records.into(),
                 link.unconfirmed_ms.map_or("-".into(), time),
+                link.silent_ms.map_or("-".into(), time),
             ]);
         }
     }
@@ -100,7 +106,7 @@ pub(super) fn problems(answers: &[NodeAnswer]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::admin::v1::RunnerStatus;
+    use quorate_proto::admin::v1::{LinkContact, RunnerStatus};
 
     use super::{super::tests::up, *};
 
@@ -124,14 +130,18 @@ mod tests {
             row("a", LinkRole::Copy, Some(250), ""),
             row("b", LinkRole::Copy, Some(100), "down\x1b[2J"),
             row("b", LinkRole::Copy, None, "down\x1b[2J"),
-            LinkStatus { unconfirmed_ms: Some(120), ..row("c", LinkRole::Source, None, "") },
+            LinkStatus {
+                unconfirmed_ms: Some(120),
+                contact: Some(LinkContact { silent_ms: 300, ..LinkContact::default() }),
+                ..row("c", LinkRole::Source, None, "")
+            },
         ];
         let answers = [node];
         let want = "\
-NODE  LINK  ROLE        AGE   BEHIND  SKIPPED  UNCONFIRMED
-   1  a     copy     250 ms        0        4            -
-   1  b     copy    unknown  unknown        4            -
-   1  c     source        -        -        2       120 ms
+NODE  LINK  ROLE        AGE   BEHIND  SKIPPED  UNCONFIRMED  LAST CONTACT
+   1  a     copy     250 ms        0        4            -             -
+   1  b     copy    unknown  unknown        4            -             -
+   1  c     source        -        -        2       120 ms        300 ms
 ";
         assert_eq!(table(&answers).render(false), want);
         assert_eq!(problems(&answers), "link b: its runner reports \"down\\u{1b}[2J\"\n");

@@ -74,7 +74,7 @@ fn a_caller_that_has_missed_a_split_is_refused_and_an_interrupted_switch_include
         let sealed = client.change_link(1, &key, Change::Seal(2)).await;
         assert_eq!(sealed.unwrap_err().kind(), ErrorKind::Conflict);
         let patterns = key.patterns.clone();
-        let open = Open { group: 1, patterns, link: Some(key), link_term: 1, log_index: 0 };
+        let open = Open { group: 1, patterns, link: Some(key), link_term: 1, ..Open::default() };
         let mut export = client.export(open, Vec::new()).await.unwrap();
         export.request(Cut::default());
         let refusal = export.next().await.unwrap_err();

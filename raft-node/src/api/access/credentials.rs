@@ -64,6 +64,11 @@ impl Credentials {
         self.token == Some(Ok(hash))
     }
 
+    /// The hash of its token.
+    pub(super) fn token(&self) -> Option<[u8; 32]> {
+        self.token?.ok()
+    }
+
     /// Whether it presents a token that `table` lacks.
     pub(super) fn has_unknown_token(&self, table: &Table) -> bool {
         matches!(&self.token, Some(Ok(hash)) if !table.tokens.contains_key(hash))

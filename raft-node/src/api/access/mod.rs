@@ -90,6 +90,8 @@ pub struct Caller {
     principal: Option<PrincipalName>,
     /// The name that it presented although none was required, for the audit log.
     shown: Option<PrincipalName>,
+    /// The hash of the token that it presented.
+    token: Option<[u8; 32]>,
     /// Set if another node has relayed the call.
     pub(super) relayed: Option<Relayed>,
 }
@@ -104,7 +106,7 @@ pub struct Authorized<A> {
 
 impl Caller {
     fn unrestricted(shown: Option<PrincipalName>) -> Self {
-        Self { principal: None, shown, relayed: None }
+        Self { principal: None, shown, token: None, relayed: None }
     }
 
     /// The author of a change.
@@ -209,6 +211,19 @@ impl Access {
     #[must_use]
     pub fn wall_ms(&self) -> u64 {
         self.clock.wall_ms()
+    }
+
+    /// When the caller's token expires, in milliseconds since the Unix epoch. 0: it needs none.
+    pub(super) fn token_expires_ms(
+        &self,
+        context: &Context,
+        caller: &Caller,
+    ) -> Result<u64, ApiError> {
+        let table = self.table(context)?;
+        Ok(caller
+            .token
+            .and_then(|hash| table.tokens.get(&hash))
+            .map_or(0, |(_, expires)| expires.0))
     }
 
     /// Whether calls without a principal are refused.
@@ -343,7 +358,12 @@ impl Access {
         };
         match needs.iter().find(|need| !may(need)) {
             Some(need) => Err(not_allowed(name.as_str(), need)),
-            None => Ok(Caller { principal: Some(name), shown: None, relayed: None }),
+            None => Ok(Caller {
+                principal: Some(name),
+                shown: None,
+                token: credentials.token(),
+                relayed: None,
+            }),
         }
     }
 

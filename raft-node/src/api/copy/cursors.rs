@@ -37,6 +37,7 @@ pub(super) fn to_wire((name, cursor): (CursorName, CursorCopy)) -> CursorState {
         dead_letters,
         dead_letter_log,
         committed_offset: cursor.committed.map(|offset| offset.0),
+        leases: bytes::Bytes::new(),
     }
 }
 

@@ -22,7 +22,7 @@ use quorate_state_machine::{
     view::ViewError,
 };
 
-use super::{cursors, ties};
+use super::{cursors, handover, ties};
 use crate::{
     api::{errors::ApiError, logs, read, tables},
     raft::touched::Journal,
@@ -281,8 +281,18 @@ impl Cut<'_> {
             )));
         }
         let exported = self.view.exported(&log)?;
-        let cursors: Vec<_> = exported.cursors.into_iter().map(cursors::to_wire).collect();
-        let prints = cursors.iter().map(|c| (c.name.clone(), fingerprint(&c.encode_to_vec())));
+        let mut cursors = Vec::new();
+        for cursor in exported.cursors {
+            let leases = exported.leases.get(&cursor.0).filter(|_| self.known.for_link);
+            let leases = leases.map(|leases| leases.encode().into()).unwrap_or_default();
+            cursors.push(CursorState { leases, ..cursors::to_wire(cursor) });
+        }
+        // The clock of an idle group stands still, so leases are sent again with the time of a seal.
+        let is_sealed = log.mirroring.copy.is_some();
+        let prints = cursors.iter().map(|cursor| {
+            let seal = u64::from(is_sealed && !cursor.leases.is_empty());
+            (cursor.name.clone(), fingerprint(&cursor.encode_to_vec()) ^ seal)
+        });
         let prints: BTreeMap<_, _> = prints.collect();
         let mut info = logs::info(self.known.group, &log);
         (info.producers, info.local_incarnation) = (0, 0);
@@ -294,11 +304,15 @@ impl Cut<'_> {
             trimmed_on_request: log.trimmed_on_request.0,
             next_claim: exported.next_claim,
             fingerprint: 0,
+            lease_clock_ms: 0,
             ties: tied.iter().map(ties::to_wire).collect(),
         };
         let mut all = state.encode_to_vec();
         all.extend(prints.values().flat_map(|print| print.to_le_bytes()));
         state.fingerprint = fingerprint(&all);
+        if self.known.for_link && !exported.leases.is_empty() {
+            state.lease_clock_ms = self.view.moment().led_ms;
+        }
         let (incarnation, next, fingerprint) = (log.shown(), log.next_offset, state.fingerprint);
         let lacks_rows = log.table.is_some()
             && (from < log.start_offset || known.as_ref().is_some_and(|known| known.lacks_rows));
@@ -315,7 +329,15 @@ impl Cut<'_> {
             let rows = reset.then(|| Rows { reset, ..Rows::default() });
             let first =
                 LogChange { state: Some(state), continues, rows, ..change(&log.name, incarnation) };
+            // An earlier export may have been interrupted after the caller skipped records.
+            let was_sent = known.as_ref().is_some_and(|known| known.cursors.is_some());
+            let unsent = match continues {
+                Some(_) => Offset(0)..next,
+                None if was_sent => from..log.start_offset,
+                None => Offset(0)..log.start_offset,
+            };
             self.queue(first, cursors, &prints, known.and_then(|known| known.cursors));
+            self.queue_producers(&log, &unsent)?;
         }
         let state = KnownState {
             incarnation,
@@ -328,6 +350,22 @@ impl Cut<'_> {
         self.known.logs.insert(log.name.clone(), state);
         let (rows, batches) = (sends_rows.then_some(Offset(0)), from.max(log.start_offset));
         self.rest = self.with_batches.then_some(Rest { log, rows, batches, complete: sends_rows });
+        Ok(())
+    }
+
+    /// Queues the producers of the batches at `offsets`, which a mirror may never have seen.
+    fn queue_producers(
+        &mut self,
+        log: &LogDescription,
+        offsets: &std::ops::Range<Offset>,
+    ) -> Result<(), ViewError> {
+        if !self.known.for_link || !self.with_batches {
+            return Ok(());
+        }
+        for some in self.view.producers_in(log, offsets)?.chunks(handover::PRODUCERS_PER_CHANGE) {
+            let producers = some.iter().map(handover::producer_to_wire).collect();
+            self.queued.push_back(LogChange { producers, ..change(&log.name, log.shown()) });
+        }
         Ok(())
     }
 

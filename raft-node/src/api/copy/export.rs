@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::cut::Known;
+use super::{cut::Known, handover};
 use crate::{
     api::{
         access::Credentials,
@@ -152,6 +152,9 @@ impl Export {
                         })
                     };
                     while let Some(response) = runtime::in_place(|| cut.next_response(&read))? {
+                        if !asked.without_batches {
+                            handover::check_caller(&open, &response)?;
+                        }
                         self.send(&open, response).await?;
                     }
                 }
@@ -182,11 +185,9 @@ impl Export {
         if let Some(link) = link {
             check_source(view, link, open.link_term)?;
             let (clock_ms, led_ms) = (view.moment().clock.0, view.moment().led_ms);
-            confirm = view.unconfirmed_ms(link)?.map(|_| Confirm {
-                log_index: at.index.0,
-                clock_ms,
-                led_ms,
-            });
+            let is_due = view.unconfirmed_ms(link)?.is_some()
+                || self.context.contacts.is_due(group, view, &links::find(view, link)?)?;
+            confirm = is_due.then_some(Confirm { log_index: at.index.0, clock_ms, led_ms });
         }
         let (epoch_floor, age_ms) = (view.epoch_floor().0, age.map(errors::age_ms));
         Ok(CutEnd { term: at.term.0, log_index: at.index.0, epoch_floor, age_ms, confirm })

@@ -5,12 +5,14 @@ use quorate_state_machine::{
     access::PrincipalName,
     command::{LogUpdate, MirrorLogs, SourceLog},
     cursor::CursorName,
+    level::FormatLevel,
     limits::{MAX_LANES, MAX_MIRRORED_LOGS},
+    mirror::Handover,
     types::{GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
 };
 
 use super::{
-    cursors,
+    cursors, handover,
     import::{batch, one_group, rows},
 };
 use crate::api::{
@@ -26,22 +28,24 @@ pub(super) fn command(
     at_most("the number of logs", wire.logs.len() as u64, MAX_MIRRORED_LOGS as u64)?;
     at_most("the lane", wire.lane.into(), (MAX_LANES - 1).into())?;
     let group = one_group(context, wire.logs.iter().map(|log| log.name.as_str()))?;
+    let level = context.replicas.get(group)?.group().state().level();
     let command = MirrorLogs {
         link: links::name(&wire.link)?,
         run: wire.run,
         lane: wire.lane,
         sequence: wire.sequence,
         epoch_floor: WriterEpoch(wire.epoch_floor),
-        logs: wire.logs.into_iter().map(update).collect::<Result<_, _>>()?,
+        logs: wire.logs.into_iter().map(|log| update(log, level)).collect::<Result<_, _>>()?,
     };
     Ok((group, command))
 }
 
-fn update(wire: wire::LogUpdate) -> Result<LogUpdate, ApiError> {
+fn update(wire: wire::LogUpdate, level: FormatLevel) -> Result<LogUpdate, ApiError> {
+    let handover = handover::of(&wire, level)?;
     let deleted = wire.deleted_cursors.iter().map(|name| CursorName::new(name));
     Ok(LogUpdate {
         name: LogName::new(&wire.name)?,
-        source: wire.state.map(source).transpose()?,
+        source: wire.state.map(|state| source(state, handover)).transpose()?,
         continues: wire.continues.map(Incarnation),
         rows: rows(wire.rows)?,
         batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
@@ -52,7 +56,7 @@ fn update(wire: wire::LogUpdate) -> Result<LogUpdate, ApiError> {
     })
 }
 
-fn source(state: wire::LogState) -> Result<SourceLog, ApiError> {
+fn source(state: wire::LogState, handover: Handover) -> Result<SourceLog, ApiError> {
     let info = state.info.ok_or_else(|| ApiError::invalid("a log's state has no `info`"))?;
     let limits = info.table.map(|table| table.limits.unwrap_or_default());
     let is_empty = info.start_offset == info.next_offset;
@@ -64,6 +68,7 @@ fn source(state: wire::LogState) -> Result<SourceLog, ApiError> {
         created: TimestampMs(info.created_ms),
         trimmed_timestamp: TimestampMs(if is_empty { info.last_timestamp_ms } else { 0 }),
         writer_epoch: info.writer_epoch.map(WriterEpoch),
+        handover,
         next_claim: state.next_claim,
         read_level: read::read_level(info.read_level)?,
         retention: retention::from_wire(info.retention)?,

@@ -2,12 +2,13 @@
 //!
 //! - `export`: the conversation of `Export`; `cut`: the difference between a caller's logs and a view.
 //! - `import`: `Copy`; `mirror`: a mirror's requests on it.
-//! - `cursors`, `ties`: those on the wire, in both directions.
+//! - `cursors`, `ties`, `handover`: those on the wire, in both directions.
 //! - `archive`: archivers' reports, and the setting for reads from an archive.
 mod archive;
 mod cursors;
 mod cut;
 mod export;
+mod handover;
 mod import;
 mod mirror;
 mod ties;

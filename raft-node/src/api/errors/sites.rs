@@ -29,7 +29,7 @@ impl ApiError {
         };
         let message = format!(
             "this site has the log through link {link:?}, and can't prove that its copy is {requested}: {offered}. \
-             {cause}See `quorate mirror status`, read at the source, or allow an older answer (consistency `eventual`)"
+             {cause}See `quorate mirror status`, read at the source, or allow an older answer (`--consistency eventual`)"
         );
         Self::of(ErrorKind::TooStale, message).with_offer(age, None)
     }

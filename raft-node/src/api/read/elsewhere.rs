@@ -34,6 +34,9 @@ use crate::{
 /// How long a read that must not wait until its deadline waits for a mirror's next round.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A copy that lacks this much of a read's level is not about to catch up.
+const FAR_BEHIND: Duration = Duration::from_secs(5);
+
 /// Where a log is written, and what is proven about a state of it.
 fn origin_of(context: &Context, group: GroupId, applied: LogIndex, log: &LogDescription) -> Origin {
     let Some(copy) = &log.mirroring.copy else { return Origin::Here };
@@ -154,11 +157,11 @@ impl Granted<'_> {
         // Boxed, so that the futures of other reads don't grow.
         let mut waiting = Box::pin(self.replica.while_present(self.wait()));
         // A stream's caller sends no deadline, so it would only see its own timeout, and never
-        // learn which group is missing. SDKs retry the refusal.
+        // learn that the link is down. SDKs retry the refusal.
         while deadline.is_default() && limit.min(deadline.left()) > ROUND_TIMEOUT {
             match runtime::timeout(ROUND_TIMEOUT, &mut waiting).await {
                 Ok(seen) => return seen?,
-                Err(_) if self.waits_for_missing_group()? => return self.unmet(),
+                Err(_) if self.waits_in_vain()? => return self.unmet(),
                 Err(_) => {}
             }
         }
@@ -168,10 +171,14 @@ impl Granted<'_> {
         }
     }
 
-    fn waits_for_missing_group(&self) -> Result<bool, ApiError> {
+    fn waits_in_vain(&self) -> Result<bool, ApiError> {
         let ((view, _), Some(link)) = self.look()? else { return Ok(false) };
-        Ok(!self.shortfall(&view, self.grant.level).is_zero()
-            && self.missing_groups(&view.state, &link)?.is_some())
+        let shortfall = self.shortfall(&view, self.grant.level);
+        let group = self.replica.group().id;
+        let is_running = view.state.links()?.iter().any(|row| {
+            row.key.name == link && self.context.origins.has_working_runner((group, row.generation))
+        });
+        Ok(shortfall > FAR_BEHIND || !shortfall.is_zero() && !is_running)
     }
 
     async fn wait(&self) -> Result<Seen, ApiError> {

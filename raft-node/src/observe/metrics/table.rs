@@ -170,7 +170,11 @@ table! {
     LinkSkipped: Gauge "quorate_link_skipped_records" None ["link"]
         "Records that the source trimmed before they were copied";
     LinkUnconfirmed: Gauge "quorate_link_unconfirmed" Seconds ["link"]
-        "Age of the oldest append that the mirror has not confirmed; only at a source with a bound on loss";
+        "Age of the last state that the mirror has confirmed; only at a source with a bound on loss";
+    LinkSilence: Gauge "quorate_link_silence" Seconds ["link"]
+        "Time since this node last heard of the mirror, or else since it started; only at a source";
+    LinkSilenceLimit: Gauge "quorate_link_silence_limit" Seconds ["link"]
+        "Silence above which the mirror counts as lost; only at a source with a limit";
     LinkLossLimit: Gauge "quorate_link_loss_limit" Seconds ["link"]
         "Unconfirmed time above which the source refuses appends; only at a source with a bound on loss";
     TlsValid: Gauge "quorate_tls_certificate_valid" Seconds []

@@ -46,12 +46,14 @@ pub(super) enum Command {
     },
     /// Change a link's limits
     Set(SetArgs),
-    /// Add the other partitions of the topics that a link copies only in part
-    #[command(after_help = "Example:\n  \
+    /// Add logs to a link, or the other partitions of the topics that it copies only in part
+    #[command(after_help = "Examples:\n  \
+        quorate mirror extend dr --from eu.toml --logs 'invoices/*'\n  \
         quorate mirror extend dr --from eu.toml\n\n\
         Ends the alarm link_partial. Runs at either site, keeps the existing copies, and can be \
-        repeated. You and the link's runners need replicate on TOPIC/# at both sites.")]
-    Extend(LinkArgs),
+        repeated. You and the link's runners need replicate on the new patterns and on TOPIC/# at \
+        both sites, so grant that first. For --logs, you also need operate.")]
+    Extend(ExtendArgs),
     /// Make this site the source, without loss
     #[command(after_help = "Example:\n  \
         quorate mirror switch dr --from eu.toml\n\n\
@@ -87,6 +89,15 @@ pub(super) struct SwitchArgs {
 }
 
 #[derive(Clone, Debug, Args)]
+pub(super) struct ExtendArgs {
+    #[command(flatten)]
+    pub link: LinkArgs,
+    /// Also copy this log or topic, or the logs that match a pattern; can be repeated
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
+    pub logs: Vec<String>,
+}
+
+#[derive(Clone, Debug, Args)]
 pub(super) struct OneOrBothSites {
     /// The link's name
     pub name: String,
@@ -106,10 +117,10 @@ pub(super) struct CreateArgs {
     /// Copy this log or topic, or the logs that match a pattern such as 'orders/*'; can be repeated
     #[arg(long, value_name = "PATTERN", value_delimiter = ',', required = true)]
     pub logs: Vec<String>,
-    /// Refuse appends at the source while one that is older than this is not copied; 0: never
+    /// Refuse appends at the source while its mirror has confirmed nothing newer than this; 0: never
     #[arg(long = "max-loss", value_name = "TIME", value_parser = parse_ms, default_value = "0")]
     pub max_loss_ms: u64,
-    /// Raise the alarm link_behind if the copy is older than this; 0: never
+    /// Raise the alarm link_behind if the copy, or the source's last contact, is older than this; 0: never
     #[arg(long = "max-age", value_name = "TIME", value_parser = parse_ms, default_value = "60s")]
     pub max_age_ms: u64,
 }
@@ -138,10 +149,10 @@ pub(super) struct RunArgs {
 pub(super) struct SetArgs {
     #[command(flatten)]
     pub link: OneOrBothSites,
-    /// Refuse appends at the source while one that is older than this is not copied; 0: never
+    /// Refuse appends at the source while its mirror has confirmed nothing newer than this; 0: never
     #[arg(long = "max-loss", value_name = "TIME", value_parser = parse_ms, group = "limit")]
     pub max_loss_ms: Option<u64>,
-    /// Raise the alarm link_behind if the copy is older than this; 0: never
+    /// Raise the alarm link_behind if the copy, or the source's last contact, is older than this; 0: never
     #[arg(long = "max-age", value_name = "TIME", value_parser = parse_ms, group = "limit")]
     pub max_age_ms: Option<u64>,
 }

@@ -87,6 +87,11 @@ fn is_incomplete(log: &LogInfo) -> bool {
 fn preview_text(Preview { link, logs }: &Preview, color: bool) -> String {
     let mut text = match link.age_ms.map(time) {
         Some(age) => format!("Last proven age: {age}. Newer records may be lost.\n\n"),
+        None if link.limits.max_loss_ms > 0 => format!(
+            "Last proven age: unknown. With --max-loss, at most the last {} of appends may be lost, \
+             unless the first copy was unfinished or the bound was lifted at the source alone.\n\n",
+            time(link.limits.max_loss_ms)
+        ),
         None => "Last proven age: unknown. Any number of records may be lost.\n\n".to_owned(),
     };
     let mut table =

@@ -1,5 +1,7 @@
 //! `quorate mirror create`, `set` and `switch`.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk, shell};
 use quorate_proto::patterns::{self, Incomplete};
 use serde_json::json;
@@ -51,7 +53,10 @@ fn describe(limits: Limits) -> String {
     };
     match limits.max_age_ms {
         0 => format!("{loss}\nAn old copy raises no alarm.\n"),
-        ms => format!("{loss}\nA copy that is older than {} raises an alarm.\n", time(ms)),
+        ms => format!(
+            "{loss}\nA copy that is older than {} raises an alarm, as does a source without contact.\n",
+            time(ms)
+        ),
     }
 }
 
@@ -91,8 +96,12 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
             _ => sites.failure(error).at("the switch has not begun"),
         })?;
     }
-    let switched = sites.mirror.switch().await.map_err(|error| match error {
+    let sealing = AtomicBool::new(!is_beginning);
+    let switched = sites.mirror.switch_noting(&sealing).await.map_err(|error| match error {
         Error::NoLink(_) | Error::Mismatch(_) | Error::State(_) => error.into(),
+        _ if !sealing.load(Ordering::Relaxed) => sites
+            .failure(error)
+            .at("the switch has not begun, and the other site is still the source"),
         _ => sites.failure(error).at("the switch is unfinished, so there may be no writing site"),
     })?;
     let moved =

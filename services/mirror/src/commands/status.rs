@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_client::copy::{FORMAT_LEVEL, LinkContact, LinkNotice};
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -22,6 +23,9 @@ use crate::{
 
 /// A runner that works reports several times a second.
 const SILENT_MS: u64 = 3000;
+
+/// A runner's token needs attention this long before it expires: three weeks.
+const TOKEN_WARNING_MS: u64 = 21 * 24 * 3_600_000;
 
 pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<Exit, Failure> {
     let client = sdk::client(global)?;
@@ -45,7 +49,11 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
     };
     let attention = |link| {
         let state = outage(link, &missing).or_else(|| attention(link, status.groups));
-        state.into_iter().chain(partial(link)).reduce(|first, second| format!("{first} {second}"))
+        state
+            .into_iter()
+            .chain(partial(link))
+            .chain(expiring(link))
+            .reduce(|first, second| format!("{first} {second}"))
     };
     let links: Vec<_> = status.links.iter().map(|link| (link, attention(link))).collect();
     let documents: Vec<_> = links.iter().map(document).collect();
@@ -68,6 +76,8 @@ fn document((link, attention): &(&Link, Option<String>)) -> Value {
         "peer_cluster_id": uuid::Uuid::from_slice(&link.peer_cluster_id).ok(),
         "max_age_ms": link.limits.max_age_ms, "max_loss_ms": link.limits.max_loss_ms,
         "age_ms": link.age_ms, "unconfirmed_ms": link.unconfirmed_ms,
+        "last_contact_ms": link.contact.filter(|it| !it.none_yet).map(|it| it.silent_ms),
+        "token_expires_ms": token_expires_ms(link),
         "behind_records": runner.and_then(|runner| runner.behind_records),
         "skipped_records": link.skipped_records, "partial_topics": partial_topics(link),
         "attention": attention.as_deref().map(target::qualify),
@@ -75,6 +85,46 @@ fn document((link, attention): &(&Link, Option<String>)) -> Value {
         "runner_silent_ms": runner.map(|runner| runner.silent_ms),
         "problem": runner.map(|runner| &runner.problem).filter(|text| !text.is_empty()),
     })
+}
+
+fn token_expires_ms(link: &Link) -> Option<u64> {
+    let at_copy = link.runner.as_ref().map(|runner| runner.token_expires_ms);
+    at_copy.or(link.contact.map(|contact| contact.token_expires_ms)).filter(|ms| *ms > 0)
+}
+
+fn expiring(link: &Link) -> Option<String> {
+    let state = match token_expires_ms(link)?.checked_sub(units::now_ms()) {
+        Some(left_ms) if left_ms > TOKEN_WARNING_MS => return None,
+        Some(left_ms) => format!("expires in {}", time(left_ms)),
+        None => "has expired".to_owned(),
+    };
+    let also = if link.limits.max_loss_ms > 0 { ", and the source's appends" } else { "" };
+    Some(format!(
+        "A token of the runner {state}, which stops the copying{also}. Issue new ones at both \
+         sites, and write them to the runner's token files; it reloads those."
+    ))
+}
+
+fn last_contact(contact: LinkContact) -> String {
+    match contact.none_yet {
+        true => format!("none in {}", time(contact.silent_ms)),
+        false => format!("{} ago", time(contact.silent_ms)),
+    }
+}
+
+/// What an operator should know, although the link works.
+fn remarks(link: &Link) -> Vec<String> {
+    let skipped = link.groups.iter().filter_map(|row| row.skipped_ago_ms).min().map(|ms| {
+        format!(
+            "{} ago, records were skipped that had expired at the source before they were copied.",
+            time(ms)
+        )
+    });
+    let outdated = link.runner.as_ref().filter(|it| it.format_level < FORMAT_LEVEL).map(|_| {
+        "The runner, or a node of this site, is older than release 0.9.0. Until it is upgraded, the \
+         copies get no lineage, no workers' claims and no times to live.".to_owned()
+    });
+    skipped.into_iter().chain(outdated).collect()
 }
 
 fn partial_topics(link: &Link) -> BTreeSet<String> {
@@ -118,6 +168,9 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
         (shell::word(&link.name), link.limits.max_age_ms, link.limits.max_loss_ms);
     let runner =
         format!("Check that quorate mirror run {name} is running, and reaches both sites.");
+    let has_notice = |notice: LinkNotice| link.groups.iter().any(|row| row.notice() == notice);
+    let confirmed_ms = link.groups.iter().filter_map(|row| row.contact?.confirmed_ms).max();
+    let silent_ms = link.contact.map_or(0, |contact| contact.silent_ms);
     Some(match link.role {
         _ if link.groups.iter().any(is_ending) => format!(
             "The deletion of this link was interrupted. Finish it with \
@@ -143,6 +196,14 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
             "This site was promoted by force, and has no mirror. When the other site is back, run \
              quorate mirror rejoin {name} --from PROFILE --save-lost DIR."
         ),
+        Role::Copy if has_notice(LinkNotice::Overruled) => format!(
+            "The other site was promoted by force, and nothing is copied until this one has \
+             rejoined. Run `quorate mirror rejoin {name} --from PROFILE --save-lost DIR`."
+        ),
+        Role::Copy if has_notice(LinkNotice::Switching) => format!(
+            "A switch to this site is unfinished, so there may be no writing site. If it was \
+             interrupted, repeat `quorate mirror switch {name} --from PROFILE`."
+        ),
         Role::Copy if max_age > 0 && link.age_ms.is_none() => format!(
             "The copy has no proven age. {runner} If a switch was interrupted, repeat it at the \
              new source."
@@ -150,10 +211,16 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
         Role::Copy if max_age > 0 && link.age_ms > Some(max_age) => {
             format!("The copy is older than {}. {runner}", time(max_age))
         }
-        Role::Source if max_loss > 0 && link.unconfirmed_ms > Some(max_loss) => format!(
-            "Appends are refused, because the copy is more than {} behind. {runner} To continue \
+        Role::Source if max_loss > 0 && link.unconfirmed_ms.max(confirmed_ms) > Some(max_loss) => {
+            format!(
+                "Appends are refused, because the copy is more than {} behind. {runner} To continue \
              without the bound, run quorate mirror set {name} --max-loss 0.",
-            time(max_loss)
+                time(max_loss)
+            )
+        }
+        Role::Source if max_age > 0 && silent_ms > max_age => format!(
+            "This site has had no contact with its mirror for {}. {runner}",
+            time(silent_ms)
         ),
         _ if link.runner.iter().all(|runner| runner.problem.is_empty()) => return None,
         _ => "The runner reports a problem.".to_owned(),
@@ -164,7 +231,8 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
     if links.is_empty() {
         return "This site has no links. quorate mirror create makes one.\n".to_owned();
     }
-    let titles = ["LINK", "ROLE", "AGE", "BEHIND", "SKIPPED", "MAX LOSS", "RUNNER", "LOGS"];
+    let titles =
+        ["LINK", "ROLE", "AGE", "BEHIND", "SKIPPED", "MAX LOSS", "CONTACT", "RUNNER", "LOGS"];
     let mut table = Table::new(&titles.map(|title| (title, Align::Left)));
     let mut notes = String::new();
     for (link, attention) in links {
@@ -176,6 +244,7 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
             runner.and_then(|runner| runner.behind_records).map(units::grouped),
             Some(units::grouped(link.skipped_records)),
             Some(link.limits.max_loss_ms).filter(|ms| *ms > 0).map(time),
+            link.contact.map(last_contact),
             runner.map(|runner| escaped(runner.name.as_bytes())),
             Some(link.patterns.join(",")),
         ];
@@ -186,7 +255,7 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
             let problem = name_the_source(problem);
             format!("{} ago, the runner reported: {problem}", time(r.silent_ms))
         });
-        for note in attention.iter().chain(&report) {
+        for note in attention.iter().chain(&report).chain(&remarks(link)) {
             notes += &format!("\n{}: {}\n", link.name, escaped(note.as_bytes()));
         }
     }

@@ -4,14 +4,21 @@ use quorate_kit::{exit::Failure, options::Global, output::Output, shell};
 use quorate_proto::patterns::Incomplete;
 use serde_json::{Value, json};
 
-use super::{args::LinkArgs, sites::Sites};
+use super::{args::ExtendArgs, sites::Sites};
 use crate::{LostTopic, topics::name_topics};
 
-pub async fn extend(args: &LinkArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let name = &args.name;
-    let sites = Sites::open(name, &args.from, global).await?;
-    let topics = sites.mirror.extend().await.map_err(|e| sites.failure(e))?;
-    output.answer(&json!({ "name": name, "topics": topics }), || match topics.is_empty() {
+pub async fn extend(args: &ExtendArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    let name = &args.link.name;
+    let sites = Sites::open(name, &args.link.from, global).await?;
+    let topics = sites.mirror.add_logs(&args.logs).await.map_err(|e| sites.failure(e))?;
+    let (here, _) = sites.mirror.sites(true).await.map_err(|e| sites.failure(e))?;
+    let patterns = &here.rows[0].patterns;
+    let document = json!({ "name": name, "topics": topics, "patterns": patterns });
+    output.answer(&document, || match topics.is_empty() {
+        _ if !args.logs.is_empty() => format!(
+            "The link {name} covers {}.\nIts runners need replicate on all of these, at both sites.\n",
+            patterns.join(", ")
+        ),
         true => format!("The link {name} covers all partitions of its source's topics already.\n"),
         false => format!("The link {name} covers all partitions of {}.\n", name_topics(&topics)),
     })

@@ -81,6 +81,10 @@ impl Run<'_> {
                 sleep(self.mirror.timing.interval).await;
                 continue;
             };
+            // An empty cut writes nothing, so it doesn't show that the mirror is still there.
+            while self.progress.borrow().target_answered < copied.map(|cut| cut.requested) {
+                sleep(self.mirror.timing.interval / 5).await;
+            }
             let next = Instant::now() + Duration::from_millis((max_loss_ms / 4).clamp(25, 1000));
             let answer = self.source.client.change_link(group, &key, Change::Confirm(confirm));
             match answer.await.map_err(Error::from) {
@@ -118,7 +122,7 @@ impl Lane<'_> {
         let behind = logs.iter().map(|log| self.packer.lacks(log)).sum();
         self.update(|lane| lane.behind_records = Some(behind));
         let (patterns, link, link_term) = (key.patterns.clone(), Some(key), self.run.term);
-        let open = Open { group, patterns, link, link_term, log_index: 0 };
+        let open = Open { group, patterns, link, link_term, ..Open::default() };
         Ok(source.client.export(open, self.packer.restart()).await?)
     }
 

@@ -4,6 +4,7 @@
 //! group without a quorum or a dead node delays nobody else.
 //! A run leaves out the target's groups that have no quorum, and ends when one of them returns.
 
+mod contact;
 mod feeders;
 mod growth;
 mod lane;
@@ -23,7 +24,10 @@ use futures::{
 };
 use quorate_client::{
     Backoff,
-    copy::{Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun},
+    copy::{
+        Change, Confirm, KnownLog, LinkKey, LinkNotice, LinkStatus, ProvenGroup, RunnerStatus,
+        StartRun,
+    },
 };
 use quorate_proto::groups::name_groups;
 use tokio::{
@@ -71,6 +75,11 @@ struct Progress {
     /// The lanes' last completed cuts are in the target as of these entries.
     groups: Vec<ProvenGroup>,
     max_loss_ms: u64,
+    /// When the last call was made in which a node of the target knew of no later run.
+    target_answered: Option<Instant>,
+    /// As in `ProveResponse`.
+    source_token_expires_ms: u64,
+    target_token_expires_ms: u64,
 }
 
 #[derive(Clone, Default)]
@@ -167,10 +176,16 @@ impl<'a> Run<'a> {
         runner: &'a str,
     ) -> Result<Self> {
         let runs = start_run(target).await?;
+        if source.rows.iter().any(|row| is_sealed(row, target.term())) {
+            target.notify(LinkNotice::Switching, |_| true).await?;
+        }
         let progress = watch::Sender::new(Progress {
             lanes: vec![LaneProgress::default(); source.groups as usize],
             groups: runs.values().copied().collect(),
             max_loss_ms: target.rows[0].max_loss_ms,
+            target_answered: None,
+            source_token_expires_ms: 0,
+            target_token_expires_ms: 0,
         });
         let (key, term) = (target.key(), target.term());
         Ok(Self { mirror, source, target, runner, key, term, runs, progress, partial_topics: None })
@@ -178,8 +193,14 @@ impl<'a> Run<'a> {
 
     /// Copies and proves, until the target fails or the link changes. Outages of the source don't end it.
     pub async fn work(&self) -> Error {
-        let Err(error) =
-            select_all([self.copy().boxed(), self.prove().boxed(), self.report().boxed()]).await.0;
+        let Err(error) = select_all([
+            self.copy().boxed(),
+            self.prove().boxed(),
+            self.keep_contact().boxed(),
+            self.report().boxed(),
+        ])
+        .await
+        .0;
         error
     }
 
@@ -272,11 +293,14 @@ impl<'a> Run<'a> {
         let sealed = self.source.rows.iter().any(|row| is_sealed(row, self.term));
         let otherwise = if sealed { INTERRUPTED } else { "" };
         let problem = self.problem(progress).unwrap_or_else(|| otherwise.to_owned());
+        let expiries = [progress.source_token_expires_ms, progress.target_token_expires_ms];
         RunnerStatus {
             name: shortened(self.runner, NAME_BYTES),
             behind_records: progress.behind_records(),
             problem: shortened(&problem, PROBLEM_BYTES),
             silent_ms: 0,
+            format_level: quorate_client::copy::FORMAT_LEVEL,
+            token_expires_ms: expiries.into_iter().filter(|ms| *ms > 0).min().unwrap_or(0),
         }
     }
 

@@ -22,7 +22,7 @@ use crate::{Event, Result, site::Site};
 const REFRESH: Duration = Duration::from_secs(1);
 
 /// A node answers a proof from memory.
-const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tickets collect while a lane is stuck or catching up.
 const MAX_TICKETS: usize = 256;
@@ -141,7 +141,8 @@ impl Run<'_> {
         let mut backoff = None;
         let mut changes = self.progress.subscribe();
         loop {
-            let next = Instant::now() + self.mirror.timing.interval;
+            let asked = Instant::now();
+            let next = asked + self.mirror.timing.interval;
             let (request, proven) = {
                 let progress = changes.borrow_and_update();
                 let (mut request, until) = (self.request(&progress), progress.copied_until());
@@ -159,7 +160,7 @@ impl Run<'_> {
                 self.call(node, request).await.map(drop)
             };
             match try_join(self.call(node, request), prove_partly).await {
-                Ok((ProveResponse { ticket, links }, ())) => {
+                Ok((ProveResponse { ticket, links, token_expires_ms }, ())) => {
                     tickets.push(Instant::now(), ticket);
                     backoff = None;
                     self.check(&links)?;
@@ -167,6 +168,8 @@ impl Run<'_> {
                         // No waiting loop depends on it.
                         self.progress.send_if_modified(|progress| {
                             progress.max_loss_ms = row.max_loss_ms;
+                            progress.target_answered = progress.target_answered.max(Some(asked));
+                            progress.target_token_expires_ms = token_expires_ms;
                             false
                         });
                     }

@@ -141,7 +141,7 @@ impl Replicated for Compact {
             && self.only_deletions == state.lacks_only_deletions;
         if continues {
             backlog::take(session, &mut log, &self.rows, self.offsets.end)?;
-            let start = backlog::allowed_start(&log, source_start);
+            let start = crate::mirror::holds::allowed_start(session, name, &log, source_start)?;
             if start > log.start_offset {
                 let trim = session.trim_to(name, &log, start)?;
                 session.remove_batches(name, &mut log, &trim)?;

@@ -1,0 +1,105 @@
+//! Claims and producers on the wire, and what the callers of earlier releases would drop.
+
+use quorate_proto::{
+    copy::v1 as wire,
+    v1::{ErrorKind, LogInfo},
+};
+use quorate_state_machine::{
+    Malformed,
+    cursor::{CursorName, Leases},
+    level::FormatLevel,
+    mirror::Handover,
+    producers::{ProducerCopy, Remembered},
+    types::{Offset, ProducerId, Sequence, TimestampMs},
+};
+
+use crate::api::errors::ApiError;
+
+/// So many producers take less than 1 MiB.
+pub(super) const PRODUCERS_PER_CHANGE: usize = 256;
+
+pub(super) fn producer_to_wire(producer: &ProducerCopy) -> wire::ProducerState {
+    let appends = producer.appends.iter().map(|append| wire::RememberedAppend {
+        first_offset: append.first_offset.0,
+        count: append.count,
+        timestamp_ms: append.timestamp.0,
+        batch_crc32c: append.crc32c,
+    });
+    wire::ProducerState {
+        id: producer.id.0.to_vec().into(),
+        epoch: producer.epoch,
+        sequence: producer.sequence.0,
+        appends: appends.collect(),
+    }
+}
+
+fn producer(wire: &wire::ProducerState) -> Result<ProducerCopy, Malformed> {
+    let id = <[u8; 16]>::try_from(&wire.id[..]);
+    let appends = wire.appends.iter().map(|append| Remembered {
+        first_offset: Offset(append.first_offset),
+        count: append.count,
+        timestamp: TimestampMs(append.timestamp_ms),
+        crc32c: append.batch_crc32c,
+    });
+    ProducerCopy {
+        id: ProducerId(id.map_err(|_| Malformed("a producer whose id doesn't have 16 bytes"))?),
+        epoch: wire.epoch,
+        sequence: Sequence(wire.sequence),
+        appends: appends.collect(),
+    }
+    .checked()
+}
+
+/// What a group at `level` takes from an update. A mirror that is not upgraded yet keeps copying.
+pub(super) fn of(update: &wire::LogUpdate, level: FormatLevel) -> Result<Handover, ApiError> {
+    let mut handover = Handover::default();
+    let Some(state) = update.state.as_ref().filter(|_| level >= FormatLevel::SAFEGUARDS) else {
+        return Ok(handover);
+    };
+    let invalid = |why: Malformed| ApiError::invalid(format!("log {:?} has {why}", update.name));
+    handover.archive_reads = state.info.as_ref().is_some_and(|info| info.archive_reads);
+    for cursor in update.cursors.iter().filter(|cursor| !cursor.leases.is_empty()) {
+        let leases = Leases::decode(&cursor.leases).map_err(invalid)?;
+        handover.leases.insert(CursorName::new(&cursor.name)?, leases);
+        handover.lease_clock_ms = state.lease_clock_ms;
+    }
+    for wire in &update.producers {
+        handover.producers.push(producer(wire).map_err(invalid)?);
+    }
+    Ok(handover)
+}
+
+/// Refuses to send a caller of release 0.8.0 a table whose keys would never expire in its copy.
+pub(super) fn check_caller(
+    open: &wire::Open,
+    response: &wire::ExportResponse,
+) -> Result<(), ApiError> {
+    if u64::from(open.format_level) >= u64::from(FormatLevel::SAFEGUARDS.0) {
+        return Ok(());
+    }
+    let program = if open.link.is_some() { "mirror's runner" } else { "archiver" };
+    for change in &response.changes {
+        let info = change.state.as_ref().and_then(|state| state.info.as_ref());
+        // Batches are passed on as they are, but limits and rows are decoded.
+        let rows = change.rows.iter().flat_map(|rows| &rows.rows);
+        if info.and_then(LogInfo::default_ttl_ms).is_some()
+            || rows.flat_map(|row| &row.record).any(|record| record.ttl_ms.is_some())
+        {
+            let why = format!(
+                "table {:?} is not exported, because this {program} would drop the times to live \
+                 of its keys. Upgrade it to release 0.9.0",
+                change.name
+            );
+            return Err(ApiError::of(ErrorKind::Unsupported, why));
+        }
+        // The cursors are reset once in each export.
+        if change.reset_cursors && info.is_some_and(|info| !info.lineage.is_empty()) {
+            tracing::warn!(
+                log = change.name.as_str(),
+                "this log's {program} drops its lineage, so its copy loses the history before a \
+                 promotion or restore; upgrade that program to release 0.9.0"
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,139 @@
+//! What a node of a source knows about its contact with each mirror.
+//!
+//! A runner reports to every node, which takes no Raft entry. A confirmation is a contact too, and
+//! reaches all replicas of its group. A cut asks for one if a bound on loss depends on it, or if
+//! no runner reports, as those of release 0.8.0 don't. Times are measured on the boot clock.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
+use quorate_proto::admin::v1::LinkContact;
+use quorate_state_machine::{
+    level::FormatLevel,
+    mirror::{Contact, Link, Role},
+    store::ReadView,
+    types::{GroupId, TimestampMs},
+    view::ViewError,
+};
+
+use crate::clock::{BootInstant, Clock};
+
+/// A contact is renewed this many times within a link's limit.
+const RENEWALS: u64 = 4;
+
+/// The longest time between two renewals.
+const RENEWAL_MS: u64 = 15_000;
+
+/// A group, and the generation of one of its links.
+pub type SourceId = (GroupId, u64);
+
+/// The contacts of all links of a node.
+pub struct Contacts {
+    clock: Arc<dyn Clock>,
+    links: Mutex<BTreeMap<SourceId, Watched>>,
+}
+
+struct Watched {
+    since: BootInstant,
+    heard: Option<BootInstant>,
+    token_expires_ms: u64,
+    stored: Option<Stored>,
+}
+
+/// The group's row about the contact, with its age when this node first saw it.
+struct Stored {
+    contact: Contact,
+    seen: BootInstant,
+    age_ms: u64,
+}
+
+impl Contacts {
+    #[must_use]
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, links: Mutex::default() }
+    }
+
+    /// Notes a runner's report that it reaches the mirror.
+    pub fn report(&self, source: SourceId, token_expires_ms: u64) {
+        let now = self.clock.boot();
+        let mut links = self.links.lock();
+        let new = Watched { since: now, heard: None, token_expires_ms, stored: None };
+        let watched = links.entry(source).or_insert(new);
+        watched.heard = Some(now);
+        watched.token_expires_ms = token_expires_ms;
+    }
+
+    /// Forgets the links and groups that have left this node.
+    pub fn keep_only(&self, present: &[SourceId]) {
+        self.links.lock().retain(|source, _| present.contains(source));
+    }
+
+    /// The contact of a link in `view`. `None` at a copy, and at a format level without contacts.
+    ///
+    /// # Errors
+    /// The state can't be read.
+    pub fn of(
+        &self,
+        group: GroupId,
+        view: &ReadView,
+        link: &Link,
+    ) -> Result<Option<LinkContact>, ViewError> {
+        if link.role != Role::Source || view.level() < FormatLevel::SAFEGUARDS {
+            return Ok(None);
+        }
+        let row = view.contact(&link.key)?;
+        let mut links = self.links.lock();
+        let now = self.clock.boot();
+        let ms_since = |earlier: BootInstant| now.since(earlier).as_millis() as u64;
+        let watched = links.entry((group, link.generation)).or_insert_with(|| {
+            // Only the wall clock knows for how long this node was down.
+            let wall = TimestampMs(self.clock.wall_ms());
+            let stored = row.map(|contact| Stored {
+                contact,
+                seen: now,
+                age_ms: view.age_at(contact.at, wall),
+            });
+            Watched { since: now, heard: None, token_expires_ms: 0, stored }
+        });
+        let age_in_view = |contact: Contact| view.moment().ms_since(contact.at);
+        if watched.stored.as_ref().map(|stored| stored.contact) != row {
+            watched.stored =
+                row.map(|contact| Stored { contact, seen: now, age_ms: age_in_view(contact) });
+            if row.is_some_and(|contact| contact.confirmed_in.is_some()) {
+                watched.heard = Some(now);
+            }
+        }
+        let bound = watched.stored.as_ref().filter(|_| link.limits.max_loss_ms > 0);
+        let confirmed_ms = bound.map(|stored| {
+            stored.age_ms.saturating_add(ms_since(stored.seen)).max(age_in_view(stored.contact))
+        });
+        let was_confirmed = bound.is_some_and(|stored| stored.contact.confirmed_in.is_some());
+        let silent_ms = watched.heard.map(ms_since).or(confirmed_ms.filter(|_| was_confirmed));
+        Ok(Some(LinkContact {
+            silent_ms: silent_ms.unwrap_or_else(|| ms_since(watched.since)),
+            none_yet: silent_ms.is_none(),
+            confirmed_ms,
+            token_expires_ms: watched.token_expires_ms,
+        }))
+    }
+
+    /// Whether a cut of `view` should be confirmed although no append waits for that.
+    ///
+    /// # Errors
+    /// The state can't be read.
+    pub fn is_due(&self, group: GroupId, view: &ReadView, link: &Link) -> Result<bool, ViewError> {
+        let Some(contact) = self.of(group, view, link)? else { return Ok(false) };
+        let period_ms = |limit_ms: u64| match limit_ms {
+            0 => RENEWAL_MS,
+            _ => (limit_ms / RENEWALS).min(RENEWAL_MS),
+        };
+        let is_silent = contact.silent_ms >= period_ms(link.limits.max_age_ms);
+        if is_silent || link.limits.max_loss_ms == 0 {
+            return Ok(is_silent);
+        }
+        // A contact from an earlier term is only as good as the new leader's wall clock.
+        let term = view.applied().unwrap_or_default().term;
+        Ok(view.contact(&link.key)?.is_none_or(|stored| stored.term != term)
+            || contact.confirmed_ms >= Some(period_ms(link.limits.max_loss_ms)))
+    }
+}
