@@ -49,7 +49,7 @@ macro_rules! call {
         $admin
             .client
             .shared
-            .transport
+            .transport_to(&$admin.endpoint)
             .$rpc(&$admin.endpoint, $request, $admin.client.timeout())
             .await
     };
@@ -58,7 +58,7 @@ macro_rules! call {
 impl Admin {
     /// What each call needs.
     pub(crate) fn parts(&self) -> (&dyn Transport, &Endpoint, Duration) {
-        (&*self.client.shared.transport, &self.endpoint, self.client.timeout())
+        (&**self.client.shared.transport_to(&self.endpoint), &self.endpoint, self.client.timeout())
     }
 
     /// Returns the node's address.

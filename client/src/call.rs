@@ -1,5 +1,5 @@
-//! The loop of attempts behind every call: where each attempt goes, and what the client learns from
-//! it. Reads and tails use it to open their streams. Only producers have a loop of their own.
+//! The loop of attempts behind every call.
+//! Reads and tails use it to open their streams. Only producers have a loop of their own.
 //!
 //! An `async fn` is compiled again in every crate and codegen unit that awaits it. So the large
 //! futures of this crate, such as this loop, are boxed by functions that are not generic.
@@ -7,16 +7,16 @@
 use std::{any::Any, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use quorate_proto::v1 as wire;
 
 use crate::{
     append::AckLevel,
     backoff::Backoff,
     client::{Client, Shared},
-    consistency::{Consistency, Level, OnUnmet},
+    consistency::Consistency,
+    destination::FAIR_WAIT,
     errors::{Effect, Error, ErrorKind, Result},
-    replicas::{self, Fault, Probe, Route},
-    retry::{self, Decision, Hints, Safety, Target},
+    replicas::Route,
+    retry::{self, Decision, Hints, Safety},
     runtime, slow_line,
     transport::{Endpoint, Transport},
     waiting::FailedAttempts,
@@ -33,12 +33,6 @@ const WORTH_A_TRY: Duration = Duration::from_millis(20);
 /// How long the first replica may take to catch up with a requested position. Each further one has
 /// twice as long. Replicas that work well are much closer together.
 const CATCH_UP: Duration = FAIR_WAIT;
-
-/// A replica that was given less time than this is not to blame if it does not answer.
-const FAIR_WAIT: Duration = Duration::from_millis(500);
-
-/// How long an ejected replica may take to answer a probe.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The RPC to call, and whether it may be repeated.
 pub(crate) struct Call<'a> {
@@ -98,7 +92,8 @@ pub(crate) struct Load {
 
 impl Load {
     pub(crate) fn at(client: &Client, endpoint: &Endpoint) -> Self {
-        let counted_at = client.shared.routing.began(endpoint).then(|| endpoint.clone());
+        let counted_at =
+            client.shared.routing_of(endpoint).began(endpoint).then(|| endpoint.clone());
         Self { shared: client.shared.clone(), counted_at }
     }
 }
@@ -106,7 +101,7 @@ impl Load {
 impl Drop for Load {
     fn drop(&mut self) {
         if let Some(endpoint) = &self.counted_at {
-            self.shared.routing.ended(endpoint);
+            self.shared.routing_of(endpoint).ended(endpoint);
         }
     }
 }
@@ -163,25 +158,26 @@ impl Client {
         let call = Call { requested: routed.as_deref(), ..call };
         let began = runtime::now();
         let mut deadline = began + self.timeout();
-        let mut endpoint = match call.requested {
-            Some(requested) => self.reader(log, requested, None),
-            None => self.writer(log),
-        };
+        self.await_sites().await;
+        let mut endpoint = self.first_choice(self.routing_for(&call), &call);
         let mut earlier_unknown = false;
         let mut hints = Hints::default();
         let mut failed_attempts = FailedAttempts::default();
         for number in 0.. {
+            let steered = self.steer(&call, &mut endpoint);
             let left = deadline.saturating_duration_since(runtime::now());
             let timeout = match safety {
                 // Waiting for more than a quorum may take longer than an election.
                 Safety::Repeatable
                     if self.pinned().is_none() && self.acknowledgement() == AckLevel::Quorum =>
                 {
-                    left.min(self.attempt_timeout(&call, number))
+                    left.min(self.attempt_timeout(&call, &endpoint, number))
                 }
                 _ => left,
             };
-            let (asked_of, result) = {
+            let (asked_of, result) = if let Err(error) = steered {
+                (endpoint.clone(), Err(error))
+            } else {
                 let mut attempt = std::pin::pin!(self.hedged(&call, &attempt, &endpoint, timeout));
                 let watched = timeout > ATTEMPT_TIMEOUT && self.shared.on_waiting.is_some();
                 let mut done = None;
@@ -199,11 +195,13 @@ impl Client {
             endpoint = asked_of;
             let error = match result {
                 Ok(answer) => return Ok((answer, endpoint)),
-                Err(error) => error.after_unknown(earlier_unknown, call.producer),
+                Err(error) => {
+                    self.review(&call, began, error).after_unknown(earlier_unknown, call.producer)
+                }
             };
             tracing::debug!(rpc, log, %endpoint, attempt = number, %error, "an attempt failed");
             // A request may have crossed a slow line only to learn who the leader is.
-            let since_progress = self.shared.transport.since_progress(&endpoint);
+            let since_progress = self.shared.transport_to(&endpoint).since_progress(&endpoint);
             let later = slow_line::postponed(began, self.timeout(), since_progress);
             deadline = deadline.max(later.unwrap_or(deadline));
             // `after_unknown` may have changed the effect to unknown. If the doubtful attempt
@@ -220,9 +218,10 @@ impl Client {
                 false => policy.decide(number, new_leader, &error, safety, left, runtime::random()),
             };
             let Decision::Retry(target, pause) = decision else {
+                self.gave_up(log, &endpoint, &error);
                 return Err(failed_attempts.explain(error));
             };
-            failed_attempts.note(&error, self.shared.routing.nodes());
+            failed_attempts.note(&error, self.shared.routing_of(&endpoint).nodes());
             self.notify_waiting((rpc, log), &endpoint, began.elapsed(), Some(&error));
             endpoint = match call.requested {
                 Some(requested) => self.next_reader(log, requested, &endpoint, &error),
@@ -236,9 +235,10 @@ impl Client {
     }
 
     /// How long attempt `number` of a repeatable call may take.
-    fn attempt_timeout(&self, call: &Call<'_>, number: u32) -> Duration {
+    fn attempt_timeout(&self, call: &Call<'_>, to: &Endpoint, number: u32) -> Duration {
         let elsewhere = |requested: &Consistency| {
-            requested.has_positions() && self.route_of(call.log, requested) != Route::Leader
+            requested.has_positions()
+                && self.route_of(self.shared.routing_of(to), call.log, requested) != Route::Leader
         };
         match call.requested {
             Some(requested) if elsewhere(requested) => {
@@ -275,7 +275,8 @@ impl Client {
             () = runtime::sleep(delay) => {}
         }
         let route = self.route().filter(|route| *route != Route::Leader).unwrap_or(Route::Spread);
-        let (other, _) = self.shared.routing.reader(call.log, route, requested, Some(endpoint));
+        let (other, _) =
+            self.shared.routing_of(endpoint).reader(call.log, route, requested, Some(endpoint));
         if other == *endpoint || !lock().spend() {
             return first.await;
         }
@@ -300,194 +301,43 @@ impl Client {
         Fut: Future<Output = Result<T>> + Send,
         T: Send,
     {
-        let transport = self.shared.transport.clone();
+        let transport = self.shared.transport_to(&endpoint).clone();
         let Some(requested) = call.requested.filter(|_| self.pinned().is_none()) else {
             let result = attempt(transport, endpoint.clone(), timeout).await;
             return (endpoint, result);
         };
         let load = Load::at(self, &endpoint);
         let began = runtime::now();
-        let result = attempt(transport, endpoint.clone(), timeout).await;
+        let result = {
+            let answer = std::pin::pin!(attempt(transport, endpoint.clone(), timeout));
+            if self.follows_sites() {
+                tokio::select! {
+                    biased;
+                    result = answer => result,
+                    error = Box::pin(self.until_left(call, &endpoint)) => Err(error),
+                }
+            } else {
+                answer.await
+            }
+        };
         drop(load);
         match &result {
             Ok(_) => {
                 // Only an answer that the replica did not have to wait for shows the round trip.
                 let plain = *requested == Consistency::eventual();
-                self.shared.routing.answered(&endpoint, plain.then(|| began.elapsed()));
+                self.shared
+                    .routing_of(&endpoint)
+                    .answered(&endpoint, plain.then(|| began.elapsed()));
             }
             Err(error) => self.blame(&endpoint, requested, error, timeout),
         }
         (endpoint, result)
-    }
-
-    /// Ejects a replica that failed, if the replica is to blame.
-    pub(crate) fn blame(
-        &self,
-        endpoint: &Endpoint,
-        requested: &Consistency,
-        error: &Error,
-        timeout: Duration,
-    ) {
-        let why = match why(error, requested) {
-            Some(why) if error.kind() != ErrorKind::Deadline || timeout >= FAIR_WAIT => why,
-            _ => return,
-        };
-        tracing::debug!(%endpoint, ?why, %error, "a replica is ejected for a while");
-        self.shared.routing.failed(endpoint, why, requested);
-    }
-
-    /// Where a write to `log` goes.
-    pub(crate) fn writer(&self, log: &str) -> Endpoint {
-        self.pinned().cloned().unwrap_or_else(|| self.shared.routing.writer(log))
-    }
-
-    /// Where a read goes. Also probes ejected replicas in the background.
-    fn reader(&self, log: &str, requested: &Consistency, failed: Option<&Endpoint>) -> Endpoint {
-        if let Some(pinned) = self.pinned() {
-            return pinned.clone();
-        }
-        let route = self.route_of(log, requested);
-        let (endpoint, due) = self.shared.routing.reader(log, route, requested, failed);
-        for probe in due {
-            runtime::spawn(send(self.shared.clone(), log.to_owned(), probe));
-        }
-        match route {
-            Route::Leader => self.shared.routing.writer(log),
-            _ => endpoint,
-        }
-    }
-
-    /// Where a tail can continue instead of at a drained node, if anywhere.
-    pub(crate) fn instead_of(
-        &self,
-        drained: &Endpoint,
-        log: &str,
-        requested: &Consistency,
-    ) -> Option<Endpoint> {
-        let other = self.reader(log, requested, Some(drained));
-        (other != *drained && self.shared.routing.is_in_use(&other)).then_some(other)
-    }
-
-    fn route_of(&self, log: &str, requested: &Consistency) -> Route {
-        // The leader answers linearizable reads fastest. A log whose own level is not known may be
-        // linearizable, too; but if the leader is not known either, any replica is as good a guess.
-        let default = match requested.level() {
-            Level::Linearizable => Route::Leader,
-            Level::OfLog if self.shared.routing.knows_leader(log) => Route::Leader,
-            Level::OfLog => Route::Spread,
-            Level::Bounded(_) | Level::Eventual => Route::Spread,
-        };
-        self.route().unwrap_or(default)
-    }
-
-    /// Where to send a read after `error`.
-    pub(crate) fn next_reader(
-        &self,
-        log: &str,
-        requested: &Consistency,
-        failed: &Endpoint,
-        error: &Error,
-    ) -> Endpoint {
-        let routing = &self.shared.routing;
-        match retry::target(error) {
-            Target::Next
-                if self.route_of(log, requested) != Route::Leader
-                    && why(error, requested).is_some() =>
-            {
-                routing.forget(log, failed);
-                self.reader(log, requested, Some(failed))
-            }
-            target => self.next(log, failed, error, target),
-        }
-    }
-
-    /// Where to send a write after `error`. Remembers what the error shows about the leader.
-    pub(crate) fn next(
-        &self,
-        log: &str,
-        failed: &Endpoint,
-        error: &Error,
-        target: Target,
-    ) -> Endpoint {
-        let routing = &self.shared.routing;
-        if error.is_wrong_cluster() {
-            routing.found_foreign(failed);
-        }
-        match target {
-            Target::Same => failed.clone(),
-            Target::Leader => {
-                let hinted = error.leader().and_then(|hint| routing.learn(log, hint));
-                // Don't follow an outdated hint, or one back to the node that has just failed.
-                match hinted {
-                    Some(leader) if leader != *failed => leader,
-                    _ => routing.after(failed),
-                }
-            }
-            Target::Next => {
-                routing.forget(log, failed);
-                routing.after(failed)
-            }
-        }
-    }
-
-    /// The pause before attempt `number` to open a stream again. `new_leader`: the error names a leader
-    /// that was not known.
-    pub(crate) fn pause(&self, number: u32, new_leader: bool, error: &Error) -> Duration {
-        let at_once = (number == 0 || new_leader) && retry::target(error) == Target::Leader;
-        let backoff = match at_once {
-            true => Duration::ZERO,
-            false => self.shared.retry.backoff(number, runtime::random()),
-        };
-        backoff.max(error.retry_after())
     }
 }
 
 /// Whether the caller prefers this error to a later answer or one from another replica.
 pub(crate) fn is_final(requested: &Consistency, error: &Error) -> bool {
     requested.fails_when_unmet() && error.kind() == ErrorKind::TooStale
-}
-
-/// Why the replica should be ejected after `error`, if it should.
-fn why(error: &Error, requested: &Consistency) -> Option<Fault> {
-    match error.kind() {
-        ErrorKind::TooStale => Some(Fault::Stale(replicas::bound(requested).unwrap_or_default())),
-        ErrorKind::Deadline
-        | ErrorKind::ShuttingDown
-        | ErrorKind::Corrupt
-        | ErrorKind::Internal => Some(Fault::Down),
-        // If the node itself reports this, it has no quorum, and the others may have none either.
-        ErrorKind::Unavailable if !error.is_from_node() => Some(Fault::Down),
-        _ => None,
-    }
-}
-
-/// Sends a probe and records the result.
-async fn send(shared: Arc<Shared>, log: String, probe: Probe) {
-    let Probe { endpoint, required } = probe;
-    // The replica may have been ejected in a read of another log.
-    let required = required.without_bookmark();
-    let began = runtime::now();
-    let request = wire::DescribeLogRequest {
-        name: log,
-        consistency: Some(required.clone().on_unmet(OnUnmet::Fail).to_wire()),
-    };
-    let answer = shared.transport.describe_log(&endpoint, request, PROBE_TIMEOUT);
-    // The transport has to respect the timeout, too. This makes sure that the probe ends.
-    let (answered, header) = match runtime::timeout(PROBE_TIMEOUT, answer).await {
-        Some(Ok(answer)) => (true, answer.header),
-        // A refusal is an answer, too, unless it concerns the replica itself.
-        Some(Err(error)) => (
-            why(&error, &required).is_none() && error.kind() != ErrorKind::Unavailable,
-            error.read_header().cloned(),
-        ),
-        None => (false, None),
-    };
-    if answered {
-        shared.routing.located(&endpoint, header.as_ref().map(|header| &*header.zone));
-        shared.routing.set_drained(&endpoint, header.is_some_and(|header| header.drained));
-    }
-    tracing::debug!(%endpoint, answered, "a replica was probed");
-    shared.routing.probed(&endpoint, answered.then(|| began.elapsed()));
 }
 
 #[cfg(test)]

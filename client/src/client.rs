@@ -1,314 +1,36 @@
-//! The client: its settings, and the state that its clones share.
+//! The client, and the state that its clones share.
+
+mod builder;
 
 use std::{
-    path::PathBuf,
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
 use tokio::sync::watch;
 
+pub use self::builder::ClientBuilder;
 use crate::{
     append::AckLevel,
     errors::{Error, Result},
-    hedge::{Budget, Hedging},
+    hedge::Budget,
     producer::SharedProducers,
     replicas::Route,
     retry::RetryPolicy,
     routing::Routing,
-    security::{self, TokenSource},
+    sites::{Site, Sites, Sorting},
     table,
-    transport::{Endpoint, GrpcTransport, Transport},
+    transport::{Endpoint, Transport},
     waiting::{Listener, Waiting},
 };
 
-/// Settings for a new [`Client`]; from [`Client::builder`].
-///
-/// Only the addresses are required:
-///
-/// ```no_run
-/// # use quorate_client::Client;
-/// # use std::time::Duration;
-/// # fn build() -> Result<(), quorate_client::Error> {
-/// let client = Client::builder()
-///     .endpoints(["node1:7101", "node2:7101", "node3:7101"])
-///     .request_timeout(Duration::from_secs(5))
-///     .build()?;
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Clone)]
-pub struct ClientBuilder {
-    endpoints: Vec<String>,
-    remembered: Vec<String>,
-    remembered_cluster: Option<String>,
-    request_timeout: Duration,
-    connect_timeout: Duration,
-    retry: RetryPolicy,
-    route: Option<Route>,
-    zone: Option<String>,
-    hedging: Option<Hedging>,
-    share_reads: bool,
-    transport: Option<Arc<dyn Transport>>,
-    on_waiting: Option<Listener>,
-    security: security::Settings,
-}
-
-impl Default for ClientBuilder {
-    fn default() -> Self {
-        Self {
-            endpoints: Vec::new(),
-            remembered: Vec::new(),
-            remembered_cluster: None,
-            request_timeout: Duration::from_secs(10),
-            connect_timeout: Duration::from_secs(2),
-            retry: RetryPolicy::default(),
-            route: None,
-            zone: None,
-            hedging: None,
-            share_reads: true,
-            transport: None,
-            on_waiting: None,
-            security: security::Settings::default(),
-        }
-    }
-}
-
-impl ClientBuilder {
-    /// Adds addresses of nodes, such as `127.0.0.1:7101` or `https://node1:7101`. One node that
-    /// answers is enough to start with, because the client learns the addresses of leaders from
-    /// answers. Give several, so that the client can start while a node is down.
-    ///
-    /// These addresses decide which cluster the client uses. A learned address that leads to another
-    /// cluster is [refused](Error::is_wrong_cluster).
-    #[must_use]
-    pub fn endpoints<S: Into<String>>(mut self, endpoints: impl IntoIterator<Item = S>) -> Self {
-        self.endpoints.extend(endpoints.into_iter().map(Into::into));
-        self
-    }
-
-    /// Sets addresses that an earlier client has learned, and the id of their cluster, if it is known.
-    /// They let the client start while its [endpoints](Self::endpoints) are down, but are used only
-    /// if they lead to the same cluster.
-    #[must_use]
-    pub fn remembered_endpoints(mut self, addresses: Vec<String>, cluster: Option<String>) -> Self {
-        self.remembered = addresses;
-        self.remembered_cluster = cluster;
-        self
-    }
-
-    /// Sets how long a call may take, including its retries. Default: 10 s.
-    #[must_use]
-    pub fn request_timeout(mut self, timeout: Duration) -> Self {
-        self.request_timeout = timeout;
-        self
-    }
-
-    /// Sets how long it may take to connect to a node. Default: 2 s.
-    #[must_use]
-    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.connect_timeout = timeout;
-        self
-    }
-
-    /// Sets the pauses between the attempts of a call.
-    #[must_use]
-    pub fn retry(mut self, policy: RetryPolicy) -> Self {
-        self.retry = policy;
-        self
-    }
-
-    /// Sets which replicas reads go to. By default, linearizable reads go to the leader, which
-    /// answers them fastest, and all others go to each replica in turn. Every replica can serve
-    /// every level.
-    #[must_use]
-    pub fn route(mut self, route: Route) -> Self {
-        self.route = Some(route);
-        self
-    }
-
-    /// Sets this program's zone, as named in the nodes' `zone` setting. [`Route::Nearest`] prefers
-    /// replicas there. The zone of the one that answered is in
-    /// [`ReadHeader::zone`](crate::ReadHeader::zone).
-    ///
-    /// ```no_run
-    /// # use quorate_client::{Client, Route};
-    /// # fn build() -> Result<(), quorate_client::Error> {
-    /// let endpoints = ["node1:7101", "node2:7101", "node3:7101"];
-    /// let client =
-    ///     Client::builder().endpoints(endpoints).route(Route::Nearest).zone("eu-1").build()?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn zone(mut self, zone: impl Into<String>) -> Self {
-        self.zone = Some(zone.into()).filter(|zone| !zone.is_empty());
-        self
-    }
-
-    /// Sends a read to a second replica if the first one is slow. Off by default, because it adds
-    /// load.
-    #[must_use]
-    pub fn hedging(mut self, hedging: Hedging) -> Self {
-        self.hedging = Some(hedging);
-        self
-    }
-
-    /// Sets whether small reads to the same node share one stream. A read is small if it asks for
-    /// at most 64 records or 64 KiB; a separate call would cost several times as much as the
-    /// read. Each read is still routed, retried and refused independently. Default: `true`. Set it
-    /// to `false` if a proxy distributes the calls among the nodes.
-    #[must_use]
-    pub fn share_reads(mut self, share: bool) -> Self {
-        self.share_reads = share;
-        self
-    }
-
-    /// Calls `listener` when something takes longer than usual: after each failed attempt that will
-    /// be retried, and every few seconds while a node has not answered. Use it to tell people what
-    /// the program is waiting for. The listener must not block.
-    ///
-    /// ```no_run
-    /// # use quorate_client::Client;
-    /// let client = Client::builder().endpoints(["127.0.0.1:7101"]).on_waiting(|waiting| {
-    ///     if waiting.since.as_secs() >= 2 {
-    ///         eprintln!("{} s: {waiting}", waiting.since.as_secs());
-    ///     }
-    /// });
-    /// ```
-    #[must_use]
-    pub fn on_waiting(mut self, listener: impl Fn(&Waiting<'_>) + Send + Sync + 'static) -> Self {
-        self.on_waiting = Some(Arc::new(listener));
-        self
-    }
-
-    /// Trusts nodes with a certificate of the authorities in this PEM file. Addresses without
-    /// `http://` or `https://` then mean `https://`.
-    ///
-    /// ```no_run
-    /// # use quorate_client::Client;
-    /// # fn build() -> Result<(), quorate_client::Error> {
-    /// let client = Client::builder()
-    ///     .endpoints(["node1:7101", "node2:7101", "node3:7101"])
-    ///     .ca_file("/etc/billing/ca.pem")
-    ///     .token_file("/etc/billing/token")
-    ///     .build()?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.security.authorities = Some(path.into());
-        self
-    }
-
-    /// Authenticates to nodes with this certificate, which names the caller. Both files are PEM. When they are renewed,
-    /// new connections use the new ones.
-    #[must_use]
-    pub fn certificate_files(
-        mut self,
-        certificate: impl Into<PathBuf>,
-        key: impl Into<PathBuf>,
-    ) -> Self {
-        self.security.own = Some((certificate.into(), key.into()));
-        self
-    }
-
-    /// Sends this token with each call; `quorate access token` issues one. It takes precedence over a certificate. It
-    /// is sent only to `https://` addresses and to this machine.
-    #[must_use]
-    pub fn token(mut self, token: impl Into<String>) -> Self {
-        self.security.token = Some(TokenSource::Value(token.into()));
-        self
-    }
-
-    /// Like [`Self::token`], but reads the token from a file. When the file changes, calls use the new token.
-    #[must_use]
-    pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.security.token = Some(TokenSource::File(path.into()));
-        self
-    }
-
-    /// Uses logs with the permissions of another principal, which this program has authenticated. Its own principal
-    /// needs the action `delegate`. Releases before 0.8.0 ignore this: check with [`Client::who_am_i`].
-    #[must_use]
-    pub fn acting_for(mut self, principal: impl Into<String>) -> Self {
-        self.security.acting_for = Some(principal.into());
-        self
-    }
-
-    /// Replaces gRPC by another transport, for tests and simulations.
-    #[must_use]
-    pub fn transport(mut self, transport: Arc<dyn Transport>) -> Self {
-        self.transport = Some(transport);
-        self
-    }
-
-    /// The configured ones, and then the remembered ones.
-    fn parsed_endpoints(&self) -> Result<Vec<Endpoint>> {
-        let scheme = if self.security.authorities.is_some() { "https" } else { "http" };
-        self.endpoints
-            .iter()
-            .chain(&self.remembered)
-            .map(|endpoint| Endpoint::parse(endpoint, scheme))
-            .collect()
-    }
-
-    /// Creates only the default transport, with these settings, for programs that call RPCs directly.
-    ///
-    /// # Errors
-    /// As [`Self::build`].
-    pub fn build_transport(&self) -> Result<GrpcTransport> {
-        let security = self.security.open()?;
-        let endpoints = self.parsed_endpoints()?;
-        endpoints.iter().try_for_each(|endpoint| security.check(endpoint))?;
-        let configured = &endpoints[..self.endpoints.len()];
-        let grpc = GrpcTransport::for_cluster(self.connect_timeout, security, configured);
-        if !self.remembered.is_empty() {
-            grpc.remember(self.remembered_cluster.as_deref())?;
-        }
-        Ok(if self.share_reads { grpc } else { grpc.with_reads_alone() })
-    }
-
-    /// Creates the client. It connects to a node when the first call needs one.
-    ///
-    /// # Errors
-    /// [`Invalid`](crate::ErrorKind::Invalid) if there is no endpoint, if one of them is not a
-    /// valid address, if a file with certificates or a token can't be used, or if a token would be
-    /// sent in plaintext.
-    pub fn build(self) -> Result<Client> {
-        let endpoints = self.parsed_endpoints()?;
-        if endpoints.is_empty() {
-            return Err(Error::invalid("a client needs the address of at least one node"));
-        }
-        let transport = match &self.transport {
-            Some(transport) => transport.clone(),
-            None => Arc::new(self.build_transport()?),
-        };
-        Ok(Client {
-            shared: Arc::new(Shared {
-                transport,
-                routing: Routing::new(endpoints).in_zone(self.zone),
-                retry: self.retry,
-                hedging: self.hedging.map(|hedging| Mutex::new(Budget::new(hedging))),
-                on_waiting: self.on_waiting,
-                ending_producers: watch::Sender::new(0),
-                writers: table::Writers::default(),
-                table_lanes: table::Lanes::default(),
-                has_seen_table: AtomicBool::new(false),
-            }),
-            producers: Arc::default(),
-            timeout: self.request_timeout,
-            route: self.route,
-            pinned: None,
-            acknowledgement: AckLevel::default(),
-        })
-    }
-}
-
 pub(crate) struct Shared {
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) routing: Routing,
+    pub(crate) routing: Arc<Routing>,
+    /// Set if the client has more sites than the one above, or waits for a switch.
+    pub(crate) sites: OnceLock<Arc<Sites>>,
+    /// Set if its endpoints may turn out to belong to several sites.
+    pub(crate) sorting: Option<Arc<Sorting>>,
     pub(crate) retry: RetryPolicy,
     pub(crate) hedging: Option<Mutex<Budget>>,
     pub(crate) on_waiting: Option<Listener>,
@@ -321,7 +43,25 @@ pub(crate) struct Shared {
     pub(crate) has_seen_table: AtomicBool,
 }
 
-/// A client of one cluster: appends, reads, and creates and deletes logs.
+impl Shared {
+    fn new(site: Site, retry: RetryPolicy, on_waiting: Option<Listener>) -> Self {
+        Self {
+            transport: site.transport,
+            routing: site.routing,
+            sites: OnceLock::new(),
+            sorting: None,
+            retry,
+            hedging: None,
+            on_waiting,
+            ending_producers: watch::Sender::new(0),
+            writers: table::Writers::default(),
+            table_lanes: table::Lanes::default(),
+            has_seen_table: AtomicBool::new(false),
+        }
+    }
+}
+
+/// A client of one cluster, or of linked sites: appends, reads, and creates and deletes logs.
 ///
 /// Create one and clone it wherever you need it. Clones are cheap and share their connections and
 /// what they know about the cluster. All methods must be called from within a Tokio runtime.
@@ -409,7 +149,7 @@ impl Client {
     /// neither follows redirects nor retries.
     #[must_use]
     pub fn pinned_to(&self, endpoint: &Endpoint) -> Self {
-        Self { pinned: Some(endpoint.clone()), ..self.clone() }
+        Self { pinned: Some(self.shared.located(endpoint)), ..self.clone() }
     }
 
     /// Returns how long a call may take.
@@ -421,6 +161,12 @@ impl Client {
     /// A clone for tasks that must not keep the shared producers alive.
     pub(crate) fn detached(&self) -> Self {
         Self { producers: Arc::default(), ..self.clone() }
+    }
+
+    /// A client of this site alone.
+    pub(crate) fn only_at(&self, site: Site) -> Self {
+        let shared = Shared::new(site, self.shared.retry.clone(), self.shared.on_waiting.clone());
+        Self { shared: Arc::new(shared), ..self.detached() }
     }
 
     /// Calls the listener of [`ClientBuilder::on_waiting`].

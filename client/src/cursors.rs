@@ -255,7 +255,7 @@ impl Client {
             max_deliveries,
         };
         let call = Call::write("Claim", log, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(claim, request)).await?;
+        let (answer, endpoint) = self.send_claim(call, request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         let handed = answer.handed.iter().map(|span| Handed {
             from_offset: span.from_offset,
@@ -458,7 +458,7 @@ impl Client {
             }),
         };
         let call = Call::write("SetCursor", log, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(set_cursor, request)).await?;
+        let (answer, endpoint) = self.send_set_cursor(call, request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         present(answer.cursor, "cursor")
     }

@@ -148,7 +148,9 @@ impl Feed {
             };
             let mut next = arrival::next(stream.get(), &mut self.arrival, self.idle).await;
             if next.is_none() {
-                let since_progress = || self.client.shared.transport.since_progress(&self.endpoint);
+                let since_progress = || {
+                    self.client.shared.transport_to(&self.endpoint).since_progress(&self.endpoint)
+                };
                 next = slow_line::overtime(self.idle, since_progress, stream.get().next()).await;
             }
             match next {
@@ -159,7 +161,11 @@ impl Feed {
                     if let Some(header) = &message.header {
                         self.client.learn(&self.log, &self.endpoint, header);
                         self.progressed();
-                        if header.drained {
+                        let call = Call::read(self.rpc, &self.log, &self.requested);
+                        if self.client.has_left(&call, &self.endpoint) {
+                            self.stream = None;
+                            self.load = None;
+                        } else if header.drained {
                             self.move_away();
                         }
                     }
@@ -216,7 +222,7 @@ impl Feed {
             return Err(self.failed_attempts.explain(error));
         }
         tracing::debug!(log = self.log, endpoint = %self.endpoint, %error, "a read stream broke");
-        self.failed_attempts.note(&error, self.client.shared.routing.nodes());
+        self.failed_attempts.note(&error, self.client.shared.routing_of(&self.endpoint).nodes());
         let since = self.failed_attempts.since();
         self.client.notify_waiting((self.rpc, &self.log), &self.endpoint, since, Some(&error));
         self.client.blame(&self.endpoint, &self.requested, &error, self.idle);
@@ -237,7 +243,9 @@ impl Feed {
                 self.failure = None;
                 self.attempt += 1;
             }
-            let transport = self.client.shared.transport.clone();
+            let call = Call::read(self.rpc, &self.log, &self.requested);
+            self.client.steer(&call, &mut self.endpoint)?;
+            let transport = self.client.shared.transport_to(&self.endpoint).clone();
             let timeout = self.client.timeout().min(self.idle);
             let began = begin(&*transport, &self.endpoint, request, timeout).await?;
             let Began { stream, header, first, requested_at } = began;

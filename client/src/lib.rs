@@ -60,6 +60,10 @@
 //! if repeating it is harmless. Every [`Error`] that you get says what the call has done ([`Effect`])
 //! and whether another attempt may succeed.
 //!
+//! # Two sites
+//!
+//! With [`ClientBuilder::other_site`], the client also follows a planned switch between linked sites.
+//!
 //! # Security
 //!
 //! With [`ClientBuilder::ca_file`], the client speaks TLS and accepts only nodes of the cluster.
@@ -83,6 +87,7 @@
 //! |---|---|
 //! | `client`, `call` | settings; the loop of attempts behind every call |
 //! | `retry`, `backoff`, `routing` | whether, when and where to try again; which node leads |
+//! | `destination`, `sites` | the node of each attempt; the site that writes a log |
 //! | `replicas`, `hedge` | which replica a read goes to; second attempts for slow reads |
 //! | `transport`, `runtime` | the seams to the network, and to tasks and time |
 //! | `security` | which nodes the client trusts, and how it authenticates |
@@ -123,6 +128,7 @@ pub mod copy;
 mod counting;
 mod cursors;
 mod dead_letter;
+mod destination;
 mod errors;
 mod feed;
 mod hedge;
@@ -142,6 +148,7 @@ mod routing;
 mod runtime;
 mod security;
 mod session;
+mod sites;
 mod slow_line;
 mod stored;
 pub mod table;

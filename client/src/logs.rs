@@ -348,21 +348,22 @@ impl Client {
     /// Remembers that this node accepted a write, so it leads.
     pub(crate) fn confirm(&self, log: &str, endpoint: &crate::Endpoint, stamp: Option<&Stamp>) {
         if let Some(stamp) = stamp {
-            self.shared.routing.confirm(log, endpoint, stamp.term);
+            self.shared.routing_of(endpoint).confirm(log, endpoint, stamp.term);
         }
     }
 
     /// Remembers the leader that a read header names, and whether its sender is drained.
     pub(crate) fn learn(&self, log: &str, from: &crate::Endpoint, header: &ReadHeader) {
+        let routing = self.shared.routing_of(from);
         // Only a probe ends that: the header of a forwarded read is the leader's.
         if header.drained {
-            self.shared.routing.set_drained(from, true);
+            routing.set_drained(from, true);
         }
         if !header.replicas.is_empty() {
-            self.shared.routing.learn_holders(log, &header.replicas);
+            routing.learn_holders(log, &header.replicas);
         }
         if let Some(hint) = header.leader.clone().and_then(Leader::from_wire) {
-            self.shared.routing.learn(log, &hint);
+            routing.learn(log, &hint);
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::{
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -13,14 +14,19 @@ use crate::{
     CountingOptions,
     append::Appended,
     batch::Batch,
+    call::Call,
     client::Client,
-    errors::{Error, Result},
-    retry::{self, Hints},
+    errors::{Error, ErrorKind, Result},
+    retry::{self, Hints, Safety},
+    runtime,
     transport::Endpoint,
 };
 
 /// As long as a node waits for a quorum. A stream on which the node is silent breaks much earlier.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A pipe does not know when a batch was first sent. The sites' roles count as current for this long.
+const ROLES_VALID: Duration = Duration::from_secs(2);
 
 /// The way to the leader of a log; from [`Client::append_pipe`].
 ///
@@ -28,8 +34,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// a [`Producer`](crate::Producer) unless the sequences come from somewhere else.
 #[derive(Debug)]
 pub struct AppendPipe {
-    client: Client,
-    log: String,
+    client: Arc<Client>,
+    log: Arc<str>,
     endpoint: Endpoint,
     /// Failures since the last success.
     failures: u32,
@@ -52,8 +58,8 @@ impl Client {
     #[must_use]
     pub fn append_pipe(&self, log: &str) -> AppendPipe {
         AppendPipe {
-            client: self.clone(),
-            log: log.to_owned(),
+            client: Arc::new(self.clone()),
+            log: log.into(),
             endpoint: self.writer(log),
             failures: 0,
             hints: Hints::default(),
@@ -67,14 +73,31 @@ impl AppendPipe {
     /// Batches normally reach the log in the order of these calls, but only their sequences guarantee it: after a
     /// failure, the following ones are refused too.
     pub fn send(&self, batch: Batch, options: &CountingOptions) -> AppendAttempt {
+        let mut to = self.endpoint.clone();
+        let steered = self.client.steer(&append_to(&self.log), &mut to);
+        if let Err(error) = steered {
+            let error = review(&self.client, &self.log, error);
+            return AppendAttempt(Box::pin(std::future::ready(Err(error))));
+        }
+        if to != self.endpoint {
+            let error = Error::of(ErrorKind::NotLeader, "another site has taken over the log");
+            return AppendAttempt(Box::pin(std::future::ready(Err(error))));
+        }
         let request = self.client.counting_request(&self.log, batch, options);
         let (shared, to) = (&self.client.shared, &self.endpoint);
         let (in_flight, _) = shared.table_lanes.enter(to.as_str());
-        let answer =
-            shared.table_lanes.append(&shared.transport, to, to.as_str(), request, ANSWER_TIMEOUT);
+        let answer = shared.table_lanes.append(
+            shared.transport_to(to),
+            to,
+            to.as_str(),
+            request,
+            ANSWER_TIMEOUT,
+        );
+        let client = self.client.clone();
+        let log = self.log.clone();
         AppendAttempt(Box::pin(async move {
             let _in_flight = in_flight;
-            Appended::from_wire(answer.await?)
+            Appended::from_wire(answer.await.map_err(|error| review(&client, &log, error))?)
         }))
     }
 
@@ -95,6 +118,18 @@ impl AppendPipe {
             let target = retry::target(error);
             self.endpoint = self.client.next(&self.log, &self.endpoint, error, target);
         }
+        if let Err(error) = self.client.steer(&append_to(&self.log), &mut self.endpoint) {
+            tracing::debug!(%error, "a pipe has no site to turn to; its next attempt reports that");
+        }
         pause
     }
+}
+
+fn append_to(log: &str) -> Call<'_> {
+    Call::write("Append", log, Safety::Repeatable)
+}
+
+fn review(client: &Client, log: &str, error: Error) -> Error {
+    let now = runtime::now();
+    client.review(&append_to(log), now.checked_sub(ROLES_VALID).unwrap_or(now), error)
 }

@@ -31,6 +31,11 @@ impl Position {
         Self(token)
     }
 
+    /// The id of the cluster that made it, which follows the token's version.
+    pub(crate) fn cluster(&self) -> Option<[u8; 16]> {
+        self.0.strip_prefix(&[1_u8])?.first_chunk().copied()
+    }
+
     /// Returns the position as bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &Bytes {

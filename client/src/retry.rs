@@ -140,7 +140,9 @@ pub fn target(error: &Error) -> Target {
     match error.kind() {
         _ if error.leader().is_some() => Target::Leader,
         // The node works, but has to wait. Another one could not accept its writes.
-        ErrorKind::ResourceExhausted | ErrorKind::MirrorBehind => Target::Same,
+        ErrorKind::ResourceExhausted | ErrorKind::MirrorBehind | ErrorKind::ReadOnly => {
+            Target::Same
+        }
         _ => Target::Next,
     }
 }

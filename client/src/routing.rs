@@ -44,6 +44,8 @@ struct State {
     /// The leader of the log that was written last: the best guess for a log without a known
     /// leader.
     latest: Option<Endpoint>,
+    /// Where the last call that ran out of time would have continued. The guess if there is no other.
+    resume_at: Option<Endpoint>,
     /// Addresses that led to another cluster. Hints to them are ignored until they answer, so that
     /// the client tries each node in turn: it may know the leader by another address.
     foreign: HashSet<Endpoint>,
@@ -55,6 +57,8 @@ pub(crate) struct Routing {
     state: Mutex<State>,
     /// The configured nodes speak TLS, and so do all others.
     secure: bool,
+    /// That of all its endpoints.
+    site: u8,
 }
 
 impl Routing {
@@ -62,11 +66,12 @@ impl Routing {
         assert!(!endpoints.is_empty(), "the builder asks for at least one endpoint");
         let configured = endpoints.len();
         let secure = endpoints.iter().any(Endpoint::is_secure);
+        let site = endpoints[0].site();
         let mut replicas = Replicas::default();
         endpoints.into_iter().for_each(|endpoint| replicas.add(endpoint));
         replicas.begin_at((runtime::random() * configured as f64) as usize);
         let state = State { replicas, configured, ..State::default() };
-        Self { state: Mutex::new(state), secure }
+        Self { state: Mutex::new(state), secure, site }
     }
 
     /// For a client in this zone.
@@ -75,13 +80,17 @@ impl Routing {
         self
     }
 
+    pub(crate) fn site(&self) -> u8 {
+        self.site
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics while holding it")
     }
 
     /// The node at an address that another node gave.
     pub(crate) fn named(&self, address: &str) -> Result<Endpoint> {
-        Endpoint::named(address, self.secure)
+        Ok(Endpoint::named(address, self.secure)?.at_site(self.site))
     }
 
     /// Configured and learned nodes.
@@ -98,7 +107,8 @@ impl Routing {
     pub(crate) fn writer(&self, log: &str) -> Endpoint {
         let state = self.state();
         let known = state.leaders.get(log).map(|known| &known.endpoint);
-        known.or(state.latest.as_ref()).unwrap_or(state.replicas.first()).clone()
+        let guess = known.or(state.latest.as_ref()).or(state.resume_at.as_ref());
+        guess.unwrap_or(state.replicas.first()).clone()
     }
 
     /// Whether there is a guess at all.
@@ -240,6 +250,11 @@ impl Routing {
         }
     }
 
+    /// Sets the node that is tried first while no leader is known.
+    pub(crate) fn resume_at(&self, endpoint: Endpoint) {
+        self.state().resume_at = Some(endpoint);
+    }
+
     /// Records that `endpoint` does not lead `log`, or can't be reached.
     pub(crate) fn forget(&self, log: &str, endpoint: &Endpoint) {
         let mut state = self.state();
@@ -247,6 +262,7 @@ impl Routing {
             state.leaders.remove(log);
         }
         state.latest.take_if(|latest| latest == endpoint);
+        state.resume_at.take_if(|next| next == endpoint);
     }
 }
 

@@ -64,6 +64,18 @@ impl fmt::Debug for Security {
 }
 
 impl Settings {
+    /// The settings of a further site, completed with those of the `first`.
+    pub(crate) fn or(&self, first: &Self) -> Self {
+        let has_credentials = self.own.is_some() || self.token.is_some();
+        let credentials = if has_credentials { self } else { first };
+        Self {
+            authorities: self.authorities.clone().or_else(|| first.authorities.clone()),
+            own: credentials.own.clone(),
+            token: credentials.token.clone(),
+            acting_for: first.acting_for.clone().or_else(|| self.acting_for.clone()),
+        }
+    }
+
     /// Reads the files for the first time.
     ///
     /// # Errors

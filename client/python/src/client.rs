@@ -4,7 +4,6 @@
 #![expect(clippy::too_many_arguments)]
 
 use std::{
-    path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -31,6 +30,7 @@ use crate::{
     process::{Owned, Process},
     producer::Producer,
     session::Session,
+site::Site,
     table::{self, RowLimits, Table},
     topic_producer::TopicProducer,
     work::{Append, Work, add},
@@ -94,27 +94,19 @@ macro_rules! start {
 #[pymethods]
 impl Client {
     #[new]
-    #[pyo3(signature = (
-        endpoints, timeout, connect_timeout, route, ack_level, ca_file, certificate_file, key_file, token,
-        token_file, zone,
-    ))]
     fn new(
         py: Python<'_>,
-        endpoints: Vec<String>,
+        site: Site,
+other_sites: Vec<Site>,
+wait_for_switch: bool,
         timeout: Seconds,
         connect_timeout: Seconds,
         route: Option<&str>,
         ack_level: &str,
-        ca_file: Option<PathBuf>,
-        certificate_file: Option<PathBuf>,
-        key_file: Option<PathBuf>,
-        token: Option<String>,
-        token_file: Option<PathBuf>,
         zone: &str,
     ) -> PyResult<Self> {
         let process = Process::current(py);
-        let mut builder = quorate_client::Client::builder()
-            .endpoints(endpoints)
+        let mut builder = site.builder()?.wait_for_switch(wait_for_switch)
             .request_timeout(timeout.0)
             .connect_timeout(connect_timeout.0)
             .zone(zone)
@@ -122,26 +114,7 @@ impl Client {
         if let Some(name) = route {
             builder = builder.route(crate::arguments::route(name)?);
         }
-        if let Some(file) = ca_file {
-            builder = builder.ca_file(file);
-        }
-        match (certificate_file, key_file) {
-            (Some(certificate), Some(key)) => builder = builder.certificate_files(certificate, key),
-            (None, None) => {}
-            _ => {
-                let message = "certificate_file and key_file need each other";
-                return Err(Failure::Invalid(message.to_owned()).into());
-            }
-        }
-        match (token, token_file) {
-            (Some(token), None) => builder = builder.token(token),
-            (None, Some(file)) => builder = builder.token_file(file),
-            (None, None) => {}
-            _ => {
-                let message = "give either token or token_file";
-                return Err(Failure::Invalid(message.to_owned()).into());
-            }
-        }
+for other in other_sites { builder = builder.other_site(other.builder()?); }
         let _runtime = process.runtime.enter();
         let ack = ack(ack_level)?;
         let client = builder.build().map_err(Failure::Sdk)?.with_acknowledgement(ack);

@@ -12,7 +12,7 @@
 //! | `client`, `work` | the client and its single calls; what it delivers before it closes |
 //! | `claims` | plain claims and acknowledgements |
 //! | `producer`, `topic_producer`, `feed`, `consumer`, `session`, `merged`, `outbox`, `table` | what a client opens |
-//! | `record`, `packing`, `arguments` | from Python's values to the SDK's |
+//! | `record`, `packing`, `arguments`, `site` | from Python's values to the SDK's |
 //! | `results`, `batch`, `failure` | from the SDK's values and errors to Python's |
 //! | `log` | the SDK's log, for Python's `logging` |
 
@@ -34,6 +34,7 @@ mod producer;
 mod record;
 mod results;
 mod session;
+mod site;
 mod table;
 mod topic_producer;
 mod work;

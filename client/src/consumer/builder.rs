@@ -200,7 +200,8 @@ impl Consume {
         self.dead_letter.as_ref().map_or(0, |(after, _)| *after)
     }
 
-    /// Starts. Returns when the cursor exists; the first records may come later.
+    /// Starts. Returns when the cursor exists; the first records may come later. With
+    /// [several sites](crate::ClientBuilder::other_site), it first waits until one writes the log.
     ///
     /// # Errors
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
@@ -218,6 +219,7 @@ impl Consume {
                     "a record needs at least 1 attempt before it is a dead letter",
                 ));
             }
+            self.client.await_writing_site(&self.log).await?;
             let source = match self.is_topic {
                 true => Source::Topic(Partitions::open(self.clone()).await?),
                 false => Source::Log(Box::new(self.clone().open_log().await?)),

@@ -214,7 +214,8 @@ async fn describe_unless_cut_off(client: &Client, log: &str) -> Result<LogInfo> 
     tokio::select! {
         biased;
         described = client.describe_log(log, &newest) => Ok(described?.0),
-        link = link => {
+        // The log may only be between two sites.
+        link = link, if !client.follows_sites() => {
             let message = format!("log {log:?} is a read-only copy here, through link {link:?}");
             Err(Error::of(ErrorKind::ReadOnly, message))
         }

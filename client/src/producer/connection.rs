@@ -13,8 +13,9 @@ use super::{
 };
 use crate::{
     append::{AckLevel, Appended},
+    call::Call,
     errors::{Effect, Error, ErrorKind, Result},
-    retry::{self, Hints},
+    retry::{self, Hints, Safety},
     runtime::{self, Instant, Moment},
     slow_line,
     transport::Endpoint,
@@ -59,6 +60,15 @@ impl Connection {
 }
 
 impl Driver {
+    fn as_call(&self) -> Call<'_> {
+        Call::write("AppendStream", &self.log, Safety::Repeatable)
+    }
+
+    fn review(&self, error: Error) -> Error {
+        let began = self.window.oldest().unwrap_or_else(runtime::now);
+        self.client.review(&self.as_call(), began, error)
+    }
+
     /// How long the node may be silent.
     fn answer_timeout(&self, connection: &Connection) -> Duration {
         let waits_for_copies = self.client.acknowledgement() != AckLevel::Quorum;
@@ -79,12 +89,21 @@ impl Driver {
             return Ok(());
         }
         let now = Moment::now();
+        if matches!(connection.link, Link::Opening(..) | Link::Open(..))
+            && self.client.has_left(&self.as_call(), &connection.endpoint)
+        {
+            self.window.disconnected(true);
+            connection.link = Link::Idle;
+        }
         if let Link::Idle = connection.link {
             // Timers stand still while the machine is suspended, so they may not have noticed.
             if self.window.in_doubt_since().is_some_and(|since| since.until(&now) > MAX_AGE) {
                 let message = "an append without an answer is too old to be sent again: the log \
                                might not recognise it";
                 return Err(Error::deadline(Effect::Unknown, message));
+            }
+            if let Err(error) = self.client.steer(&self.as_call(), &mut connection.endpoint) {
+                return self.lost(connection, error, false);
             }
             self.open(connection);
         }
@@ -107,7 +126,7 @@ impl Driver {
 
     fn open(&self, connection: &mut Connection) {
         let (sender, requests) = mpsc::unbounded_channel();
-        let transport = self.client.shared.transport.clone();
+        let transport = self.client.shared.transport_to(&connection.endpoint).clone();
         let endpoint = connection.endpoint.clone();
         let timeout = window::answer_timeout(connection.silences);
         let opening = async move { transport.append_stream(&endpoint, requests, timeout).await };
@@ -165,12 +184,12 @@ impl Driver {
                 self.progressed(connection);
                 if let Some(term) = term {
                     connection.hints.saw(term);
-                    self.client.shared.routing.confirm(&self.log, &at, term);
+                    self.client.shared.routing_of(&at).confirm(&self.log, &at, term);
                 }
                 Ok(())
             }
             Some(Answer::Error(detail)) => {
-                let error = Error::from_detail(detail).at(at.as_str());
+                let error = self.review(Error::from_detail(detail).at(at.as_str()));
                 connection.silences += u32::from(error.kind() == ErrorKind::Deadline);
                 match self.window.refuse(answer.tag, error) {
                     Verdict::Answered => {
@@ -224,6 +243,7 @@ impl Driver {
     fn lost(&mut self, connection: &mut Connection, error: Error, delivered: bool) -> Result<()> {
         tracing::debug!(log = self.log, endpoint = %connection.endpoint, %error, "an append stream broke");
         self.window.disconnected(delivered);
+        let error = self.review(error);
         let spent = self.window.oldest().map(|at| at.elapsed()).unwrap_or_default();
         if !error.is_retryable()
             || retry::ends_at_wrong_cluster(&error, spent, self.delivery_timeout)
@@ -246,7 +266,8 @@ impl Driver {
 
     /// Reports a failed attempt, and sets the time of the next one.
     fn pause(&self, connection: &mut Connection, new_leader: bool, error: &Error) {
-        self.failed_attempts().note(error, self.client.shared.routing.nodes());
+        self.failed_attempts()
+            .note(error, self.client.shared.routing_of(&connection.endpoint).nodes());
         let since = self.window.oldest().map(|at| at.elapsed()).unwrap_or_default();
         let call = ("AppendStream", self.log.as_str());
         self.client.notify_waiting(call, &connection.endpoint, since, Some(error));
@@ -272,7 +293,11 @@ impl Driver {
 
     /// When a timer of length `limit` ends instead of now, if a slow transfer is advancing.
     fn postponed(&self, connection: &Connection, limit: Duration) -> Option<Instant> {
-        let since_progress = self.client.shared.transport.since_progress(&connection.endpoint);
+        let since_progress = self
+            .client
+            .shared
+            .transport_to(&connection.endpoint)
+            .since_progress(&connection.endpoint);
         slow_line::postponed(self.window.oldest()?, limit, since_progress)
     }
 
@@ -307,7 +332,9 @@ impl Driver {
                      continuing could change the order",
                     self.delivery_timeout.as_secs()
                 );
-                Err(self.failed_attempts().explain(Error::deadline(Effect::None, message)))
+                let error = Error::deadline(Effect::None, message);
+                self.client.gave_up(&self.log, &connection.endpoint, &error);
+                Err(self.failed_attempts().explain(error))
             }
         }
     }

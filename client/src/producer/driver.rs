@@ -66,6 +66,7 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) async fn run(mut self) {
+        self.client.await_sites().await;
         let mut connection = Connection::new(self.client.writer(&self.log));
         let mut open_queue = true;
         let mut buffer = Vec::with_capacity(DRAIN);

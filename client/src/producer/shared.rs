@@ -122,7 +122,10 @@ impl Client {
                     admitted = true;
                     ticket.await
                 });
-                let since_progress = || self.shared.transport.since_progress(&self.writer(log));
+                let since_progress = || {
+                    let to = self.writer(log);
+                    self.shared.transport_to(&to).since_progress(&to)
+                };
                 match runtime::timeout_at(deadline, appended.as_mut()).await {
                     None => slow_line::overtime(self.timeout(), since_progress, appended).await,
                     answer => answer,

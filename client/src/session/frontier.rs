@@ -24,12 +24,25 @@ pub(super) struct Seen {
     pub(super) position: Position,
 }
 
+/// A group of one site. Only its points can be compared with each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct History {
+    cluster: Option<[u8; 16]>,
+    group: u32,
+}
+
+impl Seen {
+    fn history(&self) -> History {
+        History { cluster: self.position.cluster(), group: self.group }
+    }
+}
+
 /// The newest point of each log and of each group that a session has seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Frontier {
     logs: BTreeMap<String, Seen>,
     /// By group. With the name of the log that was read then, which may have been forgotten.
-    newest: BTreeMap<u32, (String, Seen)>,
+    newest: BTreeMap<History, (String, Seen)>,
 }
 
 /// What a read of one log must include.
@@ -39,6 +52,8 @@ pub(super) struct Needs {
     pub(super) own: Option<Position>,
     /// Newer points, which were seen at other logs. At most one for each group.
     pub(super) foreign: Vec<(String, Seen)>,
+    /// Only a linearizable read is sure to include everything.
+    pub(super) linearizable: bool,
 }
 
 impl Frontier {
@@ -46,9 +61,10 @@ impl Frontier {
     pub(super) fn observe(&mut self, log: &str, seen: Seen) {
         self.reached(log, seen.clone());
         match self.logs.get_mut(log) {
-            // A point in another group is from the other side of a split. Either point is enough,
-            // because nodes serve a read with the earlier one linearizably.
-            Some(known) if known.group == seen.group && known.log_index >= seen.log_index => {}
+            // A point in another group is from the other side of a split or a switch. Either point
+            // is enough, because nodes serve a read with the earlier one linearizably.
+            Some(known)
+                if known.history() == seen.history() && known.log_index >= seen.log_index => {}
             Some(known) => *known = seen,
             None => {
                 if self.logs.len() >= MAX_LOGS {
@@ -61,10 +77,10 @@ impl Frontier {
 
     /// Adds a point of the group, seen in a read of `log`. The log need not exist.
     pub(super) fn reached(&mut self, log: &str, seen: Seen) {
-        match self.newest.get_mut(&seen.group) {
+        match self.newest.get_mut(&seen.history()) {
             Some((_, known)) if known.log_index >= seen.log_index => {}
             Some(known) => *known = (log.to_owned(), seen),
-            None => drop(self.newest.insert(seen.group, (log.to_owned(), seen))),
+            None => drop(self.newest.insert(seen.history(), (log.to_owned(), seen))),
         }
     }
 
@@ -86,20 +102,27 @@ impl Frontier {
     /// What a read of `log` must include.
     pub(super) fn needs(&self, log: &str) -> Needs {
         let own = self.logs.get(log);
+        let mut clusters = self.newest.keys().map(|history| history.cluster);
+        if own.is_none() && clusters.next().is_some_and(|one| clusters.any(|other| other != one)) {
+            // Nodes would refuse the other site's points once the link has ended.
+            return Needs { linearizable: true, ..Needs::default() };
+        }
         let newer = |seen: &Seen| match own {
-            Some(own) => own.group == seen.group && own.log_index < seen.log_index,
+            Some(own) => own.history() == seen.history() && own.log_index < seen.log_index,
             // The log's group is not known.
             None => true,
         };
         let foreign = self.newest.values().filter(|(_, seen)| newer(seen)).cloned().collect();
-        Needs { own: own.map(|seen| seen.position.clone()), foreign }
+        Needs { own: own.map(|seen| seen.position.clone()), foreign, linearizable: false }
     }
 
     /// All points. First the newest of each group, which must not be left out.
     pub(super) fn by_weight(&self) -> Vec<(&str, &Seen)> {
         let newest = self.newest.values().map(|(log, seen)| (log.as_str(), seen));
         let is_newest = |log: &str, seen: &Seen| {
-            self.newest.get(&seen.group).is_some_and(|(name, newest)| name == log && newest == seen)
+            self.newest
+                .get(&seen.history())
+                .is_some_and(|(name, newest)| name == log && newest == seen)
         };
         let logs = self.logs.iter().map(|(log, seen)| (log.as_str(), seen));
         let mut others: Vec<_> = logs.filter(|(log, seen)| !is_newest(log, seen)).collect();
@@ -170,6 +193,15 @@ pub(super) mod tests {
         frontier.reached("none", seen(0, 11));
         assert_eq!(frontier.needs("a").foreign.len(), 1);
         assert_eq!(frontier.needs("none").own, None);
+    }
+
+    #[test]
+    fn a_lower_index_at_another_site_is_not_an_older_point() {
+        let mut frontier = frontier(&[("a", 0, 900)]);
+        let position = Position::from_bytes(vec![1; 29].into());
+        frontier.observe("a", Seen { position: position.clone(), ..seen(0, 5) });
+        assert_eq!(frontier.needs("a"), Needs { own: Some(position), ..Needs::default() });
+        assert!(frontier.needs("b").linearizable);
     }
 
     #[test]

@@ -253,8 +253,10 @@ pub(crate) struct Reading<'a> {
 
 impl<'a> Reading<'a> {
     pub(crate) fn new(session: Option<&'a Session>, log: &'a str, requested: &Consistency) -> Self {
-        let Needs { own, foreign } = session.map(|s| s.seen().needs(log)).unwrap_or_default();
+        let Needs { own, foreign, linearizable } =
+            session.map(|s| s.seen().needs(log)).unwrap_or_default();
         let own = own.into_iter().fold(requested.clone(), Consistency::at_least);
+        let own = if linearizable { own.with_level(Level::Linearizable) } else { own };
         let seen = foreign.iter().map(|(_, seen)| seen.position.clone());
         let required = seen.fold(own.clone(), Consistency::at_least);
         Self { session, log, own, foreign, deleted: Vec::new(), required }

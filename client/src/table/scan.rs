@@ -137,7 +137,7 @@ impl Scan {
             client.learn_level(log, reading.required(), &header);
             reading.answered(&header);
             let (answers, rows) = (Ok(Some(answers.into())), rows.into_iter());
-            let transport = client.shared.transport.clone();
+            let transport = client.shared.transport_to(&endpoint).clone();
             Ok(Scanner { answers, rows, header, endpoint, transport })
         })
     }

@@ -6,7 +6,11 @@ use crate::errors::{Error, Result};
 
 /// A node's address for clients, such as `http://127.0.0.1:7101`.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Endpoint(Arc<str>);
+pub struct Endpoint {
+    url: Arc<str>,
+    /// Which of the client's sites the node belongs to. Two sites may advertise the same address.
+    site: u8,
+}
 
 impl Endpoint {
     /// Parses an address. `http://` may be omitted.
@@ -25,7 +29,7 @@ impl Endpoint {
             None => format!("{scheme}://{address}"),
         };
         match tonic::transport::Endpoint::from_shared(full.clone()) {
-            Ok(parsed) if parsed.uri().host().is_some() => Ok(Self(full.into())),
+            Ok(parsed) if parsed.uri().host().is_some() => Ok(Self { url: full.into(), site: 0 }),
             _ => Err(Error::invalid(format!("{address:?} is not the address of a node"))),
         }
     }
@@ -38,25 +42,33 @@ impl Endpoint {
         }
     }
 
+    pub(crate) fn at_site(self, site: u8) -> Self {
+        Self { site, ..self }
+    }
+
+    pub(crate) fn site(&self) -> u8 {
+        self.site
+    }
+
     pub(crate) fn is_secure(&self) -> bool {
-        self.0.starts_with("https://")
+        self.url.starts_with("https://")
     }
 
     /// Returns the address as a URL.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.url
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.url)
     }
 }
 
 impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", &*self.0)
+        write!(f, "{:?}", &*self.url)
     }
 }

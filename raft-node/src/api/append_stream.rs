@@ -177,7 +177,8 @@ async fn answer(
                 () = last_call.over() => Err(ApiError::stopped_waiting()),
             };
             append::count(context, done.as_ref().map(|(_, accepted)| accepted), bytes, started);
-            let done = done.map_err(|error| rules.review(error))?;
+            let done = done
+                .map_err(|error| super::sites::name_writer(context, group, rules.review(error)))?;
             let durable_on = acknowledge.reached(context, group, &done.0, deadline).await?;
             Ok(append::response(context, group, &done, durable_on))
         }

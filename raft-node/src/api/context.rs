@@ -344,7 +344,9 @@ impl Context {
         let rules = GroupRules::of(self, group);
         let receiver = self.submit(group, command)?;
         let done = deadline.run(accept(group, receiver, answer), Effect::Unknown).await;
-        done.map_err(|error| rules.review(error.in_group(group)))
+        done.map_err(|error| {
+            super::sites::name_writer(self, group, rules.review(error.in_group(group)))
+        })
     }
 
     /// Where a write took effect, for its answer. `incarnation` is 0 for a write to several logs.

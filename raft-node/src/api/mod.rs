@@ -51,6 +51,7 @@ mod retention;
 pub mod rosters;
 pub mod salvage;
 pub mod service;
+mod sites;
 mod split_guard;
 mod splits;
 mod status;

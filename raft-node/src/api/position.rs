@@ -27,9 +27,9 @@ pub enum BadPosition {
     /// Made by a newer release.
     #[error("it has version {0}, which this node does not know")]
     Version(u8),
-    /// Made by another cluster.
+    /// Made by the cluster with this id.
     #[error("it belongs to another cluster")]
-    OtherCluster,
+    OtherCluster([u8; 16]),
 }
 
 impl Position {
@@ -63,7 +63,7 @@ impl Position {
             return Err(BadPosition::Malformed);
         }
         if body[1..17] != cluster {
-            return Err(BadPosition::OtherCluster);
+            return Err(BadPosition::OtherCluster(body[1..17].try_into().expect("16 bytes")));
         }
         Ok(Self {
             cluster,
@@ -91,7 +91,7 @@ mod tests {
     fn round_trip_and_every_damage() {
         let token = position().encode();
         assert_eq!(Position::decode(&token, [7; 16]), Ok(position()));
-        assert_eq!(Position::decode(&token, [8; 16]), Err(BadPosition::OtherCluster));
+        assert_eq!(Position::decode(&token, [8; 16]), Err(BadPosition::OtherCluster([7; 16])));
         assert_eq!(Position::decode(&[], [7; 16]), Err(BadPosition::Malformed));
         assert_eq!(Position::decode(&[9, 1], [7; 16]), Err(BadPosition::Version(9)));
         for cut in 1..token.len() {

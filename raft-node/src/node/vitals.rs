@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_proto::admin::v1::PlacementMap;
+use quorate_proto::admin::v1::{LinkStatus, PlacementMap};
 use quorate_state_machine::{
     planted,
     types::{GroupId, Term},
@@ -137,6 +137,10 @@ impl NodeVitals {
 }
 
 impl Health for NodeVitals {
+    fn link_rows(&self) -> Result<Vec<LinkStatus>, String> {
+        crate::api::links::statuses(&self.context).map_err(|error| error.0.message.clone())
+    }
+
     fn not_ready(&self) -> Vec<NotReady> {
         if self.context.stop.is_cancelled() {
             return vec![NotReady { group: None, why: "shutting down".to_owned() }];

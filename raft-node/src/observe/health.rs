@@ -4,6 +4,7 @@ use std::{fmt, time::Duration};
 
 use serde::Serialize;
 
+use quorate_proto::admin::v1::LinkStatus;
 use quorate_state_machine::types::{GroupId, Term};
 
 use crate::member::NodeId;
@@ -31,6 +32,13 @@ pub trait Health: Send + Sync + 'static {
     /// The same, and the worst lag during probation. The node checks itself for a while from then
     /// on.
     fn probation(&self, bound: Duration) -> impl Future<Output = Vec<GroupLag>> + Send;
+    /// The links to other sites, with a row for each of this node's groups.
+    ///
+    /// # Errors
+    /// Why they can't be read.
+    fn link_rows(&self) -> Result<Vec<LinkStatus>, String> {
+        Ok(Vec::new())
+    }
     /// The leader of each group, as far as this node knows.
     fn leaders(&self) -> Vec<GroupLeader>;
     /// What the status page shows, as JSON: the whole cluster. Of the last 15 minutes only what came after

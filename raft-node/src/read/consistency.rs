@@ -56,7 +56,7 @@ pub struct RequestedConsistency {
     pub positions: Vec<RequiredPosition>,
     /// How many positions of other groups the request names. The answer proves nothing about them.
     pub positions_elsewhere: u32,
-    /// A position is from the other side of a split, so only a linearizable read is sure to reflect it.
+    /// A position is from the other side of a split or a link, so only a linearizable read is sure to reflect it.
     pub crosses_split: bool,
     /// What to do when this can't be met.
     pub on_unmet: OnUnmet,

@@ -13,6 +13,7 @@ async with quorate.connect("127.0.0.1:7101") as client:
 
 from . import sync
 from ._native import Appended, Batch, Position, ReadRecord, Record, Seen
+from ._settings import Site
 from .aio import (
     Cache,
     Client,
@@ -133,6 +134,7 @@ __all__ = [
     "Sent",
     "Session",
     "Sibling",
+    "Site",
     "Staged",
     "Synced",
     "Table",

@@ -6,6 +6,7 @@ from typing import Any, Generic, TypeVar, final
 
 from typing_extensions import Self
 
+from ._settings import Site
 from .claims import Acknowledgement, Claimed
 from .errors import Error
 from .results import (
@@ -382,16 +383,13 @@ class Outbox:
 class Client:
     def __new__(
         cls,
-        endpoints: list[str],
+        site: Site,
+        other_sites: list[Site],
+        wait_for_switch: bool,
         timeout: float,
         connect_timeout: float,
         route: str | None,
         ack_level: Ack,
-        ca_file: str | PathLike[str] | None,
-        certificate_file: str | PathLike[str] | None,
-        key_file: str | PathLike[str] | None,
-        token: str | None,
-        token_file: str | PathLike[str] | None,
         zone: str,
     ) -> Self: ...
     @property

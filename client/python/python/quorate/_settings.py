@@ -10,6 +10,31 @@ from typing import NamedTuple
 _LOCAL = "127.0.0.1:7101,7102,7103"
 
 
+class Site:
+    """A further site for `connect`, whose arguments of the same names it takes.
+
+    Without `ca_file`, or without credentials, it gets those of the first site.
+    """
+
+    __slots__ = ("ca_file", "certificate_file", "endpoints", "key_file", "token", "token_file")
+
+    def __init__(
+        self,
+        *endpoints: str | Iterable[str],
+        ca_file: str | os.PathLike[str] | None = None,
+        certificate_file: str | os.PathLike[str] | None = None,
+        key_file: str | os.PathLike[str] | None = None,
+        token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+    ) -> None:
+        self.endpoints = split(flatten(endpoints))
+        self.ca_file = ca_file
+        self.certificate_file = certificate_file
+        self.key_file = key_file
+        self.token = token
+        self.token_file = token_file
+
+
 class Environment(NamedTuple):
     """The settings in the variables that the command line `quorate` uses, too."""
 

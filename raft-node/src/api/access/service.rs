@@ -318,7 +318,9 @@ impl Admin {
                 .ok_or_else(|| unknown(name))?,
         };
         let name = caller.principal.as_ref().or(caller.shown.as_ref());
+        let principal = caller.principal.as_ref().and_then(|name| table.principals.get(name));
         Ok(wire::WhoAmIResponse {
+            links: crate::api::sites::roles(&self.context, principal)?,
             name: name.map(ToString::to_string).unwrap_or_default(),
             administrator,
             cluster_id: self.context.cluster.to_vec().into(),

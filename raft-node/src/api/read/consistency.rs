@@ -13,8 +13,8 @@ use crate::{
     api::{
         context::Context,
         errors::{self, ApiError},
-        position::Position,
-        salvage,
+        position::{BadPosition, Position},
+        salvage, sites,
     },
     raft::group::{Group, Role, Standing},
     read::consistency::{
@@ -131,7 +131,7 @@ struct Positions {
     /// The number of others.
     elsewhere: u32,
     /// The caller may have seen more of this log than its positions say. A session sends only those of the group in which
-    /// it last saw the log, and that may be the parent or the child.
+    /// it last saw the log, and that may be the parent or the child, or a group of a linked site.
     crosses_split: bool,
 }
 
@@ -160,8 +160,15 @@ fn positions(
     let is_moving =
         log.zip(share.as_ref()).is_some_and(|(log, share)| share.is_about_to_move(log.as_str()));
     for token in &consistency.at_least {
-        let position = Position::decode(token, context.cluster)
-            .map_err(|e| ApiError::bad_position(&e.to_string()))?;
+        let position = match Position::decode(token, context.cluster) {
+            Ok(position) => position,
+            Err(BadPosition::OtherCluster(cluster)) => {
+                sites::check_position_of(cluster, group, log)?;
+                found.crosses_split = true;
+                continue;
+            }
+            Err(why) => return Err(ApiError::bad_position(&why.to_string())),
+        };
         let common = share.as_ref().and_then(|share| share.last_common_entry(position.group));
         let is_inherited = common.is_some_and(|last| position.at.index <= last);
         if position.group == group.id || is_inherited {

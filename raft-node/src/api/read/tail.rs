@@ -30,6 +30,7 @@ use crate::{
         context::{Context, Deadline},
         errors::ApiError,
         forward,
+        position::Position,
     },
     raft::tail_cache::{Following, TailCache},
     read::consistency::ConsistentView,
@@ -102,7 +103,11 @@ pub(in crate::api) async fn tail(
     };
     let header = header(&context, group, &view.provenance, Some(&log));
     let (sender, receiver) = mpsc::channel(AHEAD);
-    let consistency = request.consistency.clone();
+    let mut consistency = request.consistency.clone();
+    if let Some(consistency) = consistency.as_mut().filter(|_| !header.position_unmet) {
+        // The first view includes another site's positions, which would keep all later ones linearizable.
+        consistency.at_least.retain(|token| Position::decode(token, context.cluster).is_ok());
+    }
     let tail = Tail {
         replica,
         context,

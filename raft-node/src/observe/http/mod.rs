@@ -9,7 +9,9 @@
 //! | `GET /livez` | 200: the event loop answers |
 //! | `GET /readyz` | 200 if this replica is ready in every group: it has a leader and has caught up; else 503, with one line for each reason |
 //! | `GET /readyz?max_lag=500ms` | the same, but also 503 if this replica lags by more than that in any group. A number without a unit means milliseconds; the header `x-quorate-note` then says so |
-//! | `GET /replica?max_lag=500ms` | 200 if this replica lags by no more than that (default 10 s) in every group, and has done so for `reads.probation_s`; else 503, with one line for each reason |
+//! | `GET /replica?max_lag=500ms` | 200 if this replica lags by no more than that (default 10 s) in every group, and has done so for `reads.probation_s`, and if no mirror's copy here is older; else 503, with one line for each reason |
+//! | `GET /writer` | 200 if this node is ready, and its site is the source of all its links; else 503, with one line for each reason |
+//! | `GET /writer?link=dr`, `GET /replica?link=dr` | the same, but only this link counts |
 //! | `GET /leader` | 200, the leader of each group (JSON) |
 //! | `GET /leader?local=1` | the same, but 503 unless this node leads every group |
 //!
@@ -36,6 +38,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use quorate_proto::sites::Check;
 use quorate_state_machine::types::GroupId;
 use serde::Serialize;
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -54,6 +57,9 @@ const SCRAPE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The bound of `/replica` without a parameter.
 const DEFAULT_MAX_LAG: Duration = Duration::from_secs(10);
+
+/// The parameter that restricts a check to one link.
+const LINK: &str = "link";
 
 /// A scrape asks for a new proof of a replica's age if the last one is older than this.
 const SCRAPE_AGE: Duration = Duration::from_millis(100);
@@ -91,6 +97,7 @@ pub async fn serve<V: Health + Collect>(
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz::<V>))
         .route("/replica", get(replica::<V>))
+        .route("/writer", get(writer::<V>))
         .route("/leader", get(leader::<V>))
         .with_state(App { metrics, vitals, scraping: Arc::new(Semaphore::new(1)) });
     server::serve((listener, security), router, stopped).await;
@@ -216,9 +223,11 @@ async fn readyz<V: Health>(
 /// leader.
 async fn replica<V: Health>(
     State(app): State<App<V>>,
-    query: Parameters,
+    Query(query): Parameters,
 ) -> Result<Response, Refusal> {
-    let max_lag = MaxLag::of(query)?;
+    let (link, others): (Vec<_>, Vec<_>) = query.into_iter().partition(|(name, _)| name == LINK);
+    let link = only(LINK, Query(link))?;
+    let max_lag = MaxLag::of(Query(others))?;
     let bound = max_lag.bound.unwrap_or(DEFAULT_MAX_LAG);
     let of_node = app.vitals.not_ready().into_iter().filter(|reason| reason.group.is_none());
     let mut reasons: Vec<NotReady> = of_node.collect();
@@ -228,7 +237,31 @@ async fn replica<V: Health>(
     reasons.extend(lags.iter().filter_map(|lag| {
         Some(NotReady { group: Some(lag.group), why: lag.proven(bound).err()? })
     }));
+    reasons.extend(check_links(&*app.vitals, Check::Within(bound), link.as_deref()));
     Ok(max_lag.noted(verdict("serve\n", &reasons, &missing)))
+}
+
+/// For load balancers that send applications to the site that writes.
+async fn writer<V: Health>(
+    State(app): State<App<V>>,
+    query: Parameters,
+) -> Result<Response, Refusal> {
+    let link = only(LINK, query)?;
+    let mut reasons = app.vitals.check_ready().await;
+    reasons.extend(check_links(&*app.vitals, Check::Writes, link.as_deref()));
+    Ok(verdict("write\n", &reasons, &app.vitals.missing_groups()))
+}
+
+fn check_links(vitals: &impl Health, check: Check, link: Option<&str>) -> Vec<NotReady> {
+    let missing = vitals.missing_groups();
+    let failures = match vitals.link_rows() {
+        Ok(mut rows) => {
+            rows.retain(|row| !missing.contains(&GroupId(row.group)));
+            check.failures(&rows, link)
+        }
+        Err(why) => vec![why],
+    };
+    failures.into_iter().map(|why| NotReady { group: None, why }).collect()
 }
 
 #[derive(Serialize)]

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import Literal
 
 from .. import _log, _native
-from .._settings import environment, flatten, split
+from .._settings import Site, environment
 from ..claims import Acknowledgement, Claimed
 from ..errors import Error
 from ..results import Ack, CursorInfo, DeadLetter, Missed, Place, Route
@@ -308,6 +308,8 @@ def connect(
     token: str | None = None,
     token_file: str | PathLike[str] | None = None,
     zone: str = "",
+    other_sites: Iterable[Site] = (),
+    wait_for_switch: bool = False,
 ) -> Client:
     """Returns a client of the cluster to which these nodes belong. It connects when the first call needs a node.
 
@@ -321,6 +323,8 @@ def connect(
     - `ack`: how many copies of an append there must be before it is answered; see `Client.with_ack`
     - `ca_file`: speaks TLS, and accepts only nodes with a certificate of these authorities
     - `certificate_file` and `key_file`, `token` or `token_file`: the caller's credentials
+    - `other_sites`: linked sites; each call goes to the one that writes its log, also across a planned switch
+    - `wait_for_switch`: with only one site, writes and consumers wait while it is a mirror
 
     All files are read again when they change.
     """
@@ -332,18 +336,17 @@ def connect(
             certificate_file, key_file = found.certificate_file, found.key_file
         if token is None and token_file is None:
             token_file = found.token_file
-    client = _native.Client(
-        split(flatten(endpoints)),
-        timeout,
-        connect_timeout,
-        route,
-        ack,
-        ca_file,
-        certificate_file,
-        key_file,
-        token,
-        token_file,
-        zone,
+    site = Site(
+        *endpoints,
+        ca_file=ca_file,
+        certificate_file=certificate_file,
+        key_file=key_file,
+        token=token,
+        token_file=token_file,
     )
+    others = list(other_sites)
+    if not all(isinstance(other, Site) for other in others):
+        raise TypeError("other_sites is a list such as [quorate.Site('host:7101')]")
+    client = _native.Client(site, others, wait_for_switch, timeout, connect_timeout, route, ack, zone)
     _log.begin()
     return Client(client)

@@ -1,0 +1,109 @@
+//! A mirror accepts cursors of its own. A worker that follows the writing site must not create one
+//! there, or both sites would hand out the same records.
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_proto::v1 as wire;
+
+use crate::{
+    call::{Call, rpc},
+    client::Client,
+    consistency::Consistency,
+    errors::{Error, ErrorKind, Result},
+    runtime,
+    transport::{Endpoint, Transport},
+};
+
+impl Client {
+    pub(crate) async fn send_claim(
+        &self,
+        call: Call<'_>,
+        request: wire::ClaimRequest,
+    ) -> Result<(wire::ClaimResponse, Endpoint)> {
+        if !self.follows_sites() || request.create.is_none() {
+            return self.call(call, rpc!(claim, request)).await;
+        }
+        let attempt = |transport, to, timeout| claim(transport, to, request.clone(), timeout);
+        self.call(call, attempt).await
+    }
+
+    pub(crate) async fn send_set_cursor(
+        &self,
+        call: Call<'_>,
+        request: wire::SetCursorRequest,
+    ) -> Result<(wire::SetCursorResponse, Endpoint)> {
+        if !self.follows_sites() {
+            return self.call(call, rpc!(set_cursor, request)).await;
+        }
+        let attempt = |transport, to, timeout| set(transport, to, request.clone(), timeout);
+        self.call(call, attempt).await
+    }
+
+    /// Waits, without a time limit, until one of the client's sites writes `log`. A client that has
+    /// one site and doesn't [wait for a switch](crate::ClientBuilder::wait_for_switch) returns at once.
+    ///
+    /// # Errors
+    /// [`LogRecreated`](ErrorKind::LogRecreated) after a
+    /// [forced promotion](crate::ClientBuilder::follow_promotions).
+    pub async fn await_writing_site(&self, log: &str) -> Result<()> {
+        loop {
+            match self.writing_site(log).await {
+                Err(error) if error.is_retryable() => runtime::sleep(super::CHECK_MOVE).await,
+                found => return found.map(drop),
+            }
+        }
+    }
+}
+
+async fn claim(
+    transport: Arc<dyn Transport>,
+    to: Endpoint,
+    request: wire::ClaimRequest,
+    timeout: Duration,
+) -> Result<wire::ClaimResponse> {
+    let began = runtime::now();
+    let left = || timeout.saturating_sub(began.elapsed());
+    let if_present = wire::ClaimRequest { create: None, ..request.clone() };
+    match transport.claim(&to, if_present, timeout).await {
+        Err(error) if error.kind() == ErrorKind::CursorNotFound => {}
+        answer => return answer,
+    }
+    let log = request.log.clone();
+    check_writes(&*transport, &to, &log, left()).await?;
+    let claimed = transport.claim(&to, request, left()).await?;
+    // The site may have been sealed in between. The same attempt is then repeated at the other one.
+    let checked = check_writes(&*transport, &to, &log, left()).await;
+    checked.map(|()| claimed).map_err(|error| error.after_unknown(true, false))
+}
+
+async fn set(
+    transport: Arc<dyn Transport>,
+    to: Endpoint,
+    request: wire::SetCursorRequest,
+    timeout: Duration,
+) -> Result<wire::SetCursorResponse> {
+    let began = runtime::now();
+    let log = request.log.clone();
+    let answer = transport.set_cursor(&to, request, timeout).await?;
+    let checked =
+        check_writes(&*transport, &to, &log, timeout.saturating_sub(began.elapsed())).await;
+    checked.map(|()| answer).map_err(|error| error.after_unknown(true, false))
+}
+
+/// `leader` has just applied a change, so its own state is recent enough.
+async fn check_writes(
+    transport: &dyn Transport,
+    leader: &Endpoint,
+    log: &str,
+    timeout: Duration,
+) -> Result<()> {
+    let consistency = Some(Consistency::eventual().to_wire());
+    let request = wire::DescribeLogRequest { name: log.to_owned(), consistency };
+    let answer = transport.describe_log(leader, request, timeout).await?;
+    let link = crate::logs::present(answer.log, "log")?.mirror;
+    if link.is_empty() {
+        return Ok(());
+    }
+    let message = format!("log {log:?} is a read-only copy here, through link {link:?}");
+    Err(Error::of(ErrorKind::ReadOnly, message).at(leader.as_str()))
+}

@@ -1,0 +1,120 @@
+//! What applications learn about other sites: the roles of links, and where to write instead.
+
+use quorate_proto::{
+    admin::v1::{LinkRole, LinkStatus},
+    v1::ErrorKind,
+};
+use quorate_state_machine::{
+    access::{Logs, Principal},
+    mirror::{Link, Role},
+    types::{GroupId, LogName},
+};
+
+use super::{context::Context, errors::ApiError, links};
+use crate::raft::group::Group;
+
+/// One row for each link, with the patterns that concern `principal`. `None`: no rules apply.
+pub(super) fn roles(
+    context: &Context,
+    principal: Option<&Principal>,
+) -> Result<Vec<LinkStatus>, ApiError> {
+    let is_visible = |pattern: &&String| {
+        principal.is_none_or(|principal| {
+            let mut allowed = principal.rules.iter().map(|rule| &rule.logs);
+            Logs::parse(pattern).is_ok_and(|linked| allowed.any(|logs| overlap(logs, &linked)))
+        })
+    };
+    let summary = |rows: &[LinkStatus]| {
+        let latest = rows.iter().max_by_key(|row| row.term).expect("a chunk is not empty");
+        let copies = rows.iter().filter(|row| row.role() == LinkRole::Copy);
+        let ages: Option<Vec<u64>> = copies.map(|row| row.age_ms).collect();
+        LinkStatus {
+            name: latest.name.clone(),
+            id: latest.id,
+            patterns: latest.patterns.iter().filter(is_visible).cloned().collect(),
+            role: latest.role,
+            peer_cluster_id: latest.peer_cluster_id.clone(),
+            term: latest.term,
+            forced: latest.forced,
+            age_ms: ages.and_then(|ages| ages.into_iter().max()),
+            ..LinkStatus::default()
+        }
+    };
+    Ok(links::statuses(context)?.chunk_by(|a, b| a.id == b.id).map(summary).collect())
+}
+
+fn overlap(one: &Logs, other: &Logs) -> bool {
+    match (one, other) {
+        (Logs::Topic(topic), logs @ Logs::Below(_))
+        | (logs @ Logs::Below(_), Logs::Topic(topic)) => logs.contain(&format!("{topic}/1")),
+        _ => one.cover(other) || other.cover(one),
+    }
+}
+
+/// Checks that a linearizable read of `log` includes every position of `cluster`. That holds between
+/// linked sites, unless a promotion has cut the history short.
+pub(super) fn check_position_of(
+    cluster: [u8; 16],
+    group: &Group,
+    log: Option<&LogName>,
+) -> Result<(), ApiError> {
+    let mut links = group.view()?.links()?;
+    links.retain(|link| link.peer == cluster);
+    if links.is_empty() {
+        return Err(ApiError::bad_position("it belongs to another cluster"));
+    }
+    if links.iter().any(|link| link.forced && log.is_none_or(|log| link.key.covers(log.as_str()))) {
+        return Err(ApiError::bad_position(
+            "it belongs to the other site, whose latest records may have been lost when this one \
+             was promoted by force",
+        ));
+    }
+    Ok(())
+}
+
+/// Adds the other site to the refusal of a change to a copy, which names only the link.
+pub(super) fn name_writer(context: &Context, group: GroupId, mut error: ApiError) -> ApiError {
+    if error.0.kind() != ErrorKind::ReadOnly {
+        return error;
+    }
+    let is_named = |link: &&Link| {
+        link.role == Role::Copy
+            && error.0.message.contains(&format!("link {:?}", link.key.name.as_str()))
+    };
+    // The refusal is correct without the addition, so a state that can't be read changes nothing.
+    let replica = context.replicas.get(group).ok();
+    let links =
+        replica.and_then(|replica| replica.group().view().and_then(|view| view.links()).ok());
+    let peer = links.unwrap_or_default().iter().find(is_named).map(|link| link.peer);
+    if let Some(peer) = peer.map(uuid::Uuid::from_bytes) {
+        error.0.message += &format!(
+            ". The other site is cluster {peer}; a client that is given it as its other site, with \
+             that site's authority and credentials, follows a switch automatically"
+        );
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_sees_the_patterns_that_share_a_log_with_its_rules() {
+        for (one, other, expected) in [
+            ("*", "a", true),
+            ("a/*", "a/b/*", true),
+            ("a/*", "a/#", true),
+            ("a/#", "a/2", true),
+            ("a/*", "b/*", false),
+            ("a/#", "a/b/*", false),
+        ] {
+            let [one, other] = [one, other].map(|text| Logs::parse(text).unwrap());
+            assert_eq!(
+                [overlap(&one, &other), overlap(&other, &one)],
+                [expected; 2],
+                "{one} {other}"
+            );
+        }
+    }
+}
