@@ -14,6 +14,7 @@ pub mod patterns;
 mod placement;
 pub mod refusals;
 pub mod route;
+pub mod sites;
 mod tables;
 pub mod topics;
 mod unary;

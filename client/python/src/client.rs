@@ -30,7 +30,7 @@ use crate::{
     process::{Owned, Process},
     producer::Producer,
     session::Session,
-site::Site,
+    site::Site,
     table::{self, RowLimits, Table},
     topic_producer::TopicProducer,
     work::{Append, Work, add},
@@ -97,8 +97,8 @@ impl Client {
     fn new(
         py: Python<'_>,
         site: Site,
-other_sites: Vec<Site>,
-wait_for_switch: bool,
+        other_sites: Vec<Site>,
+        wait_for_switch: bool,
         timeout: Seconds,
         connect_timeout: Seconds,
         route: Option<&str>,
@@ -106,7 +106,9 @@ wait_for_switch: bool,
         zone: &str,
     ) -> PyResult<Self> {
         let process = Process::current(py);
-        let mut builder = site.builder()?.wait_for_switch(wait_for_switch)
+        let mut builder = site
+            .builder()?
+            .wait_for_switch(wait_for_switch)
             .request_timeout(timeout.0)
             .connect_timeout(connect_timeout.0)
             .zone(zone)
@@ -114,7 +116,9 @@ wait_for_switch: bool,
         if let Some(name) = route {
             builder = builder.route(crate::arguments::route(name)?);
         }
-for other in other_sites { builder = builder.other_site(other.builder()?); }
+        for other in other_sites {
+            builder = builder.other_site(other.builder()?);
+        }
         let _runtime = process.runtime.enter();
         let ack = ack(ack_level)?;
         let client = builder.build().map_err(Failure::Sdk)?.with_acknowledgement(ack);

@@ -78,6 +78,9 @@ pub struct ConsumeArgs {
     /// Other workers may take over when this one has been silent for this long
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = units::parse_duration)]
     pub lease: Duration,
+    /// At a mirror, wait until this site writes the log, instead of failing
+    #[arg(long)]
+    pub wait_for_switch: bool,
     /// Stop after this many records
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,

@@ -154,6 +154,7 @@ fn online(
             Some(members) => members.complete(&global, about_members).await,
             None => global,
         };
+        let global = with_sites(&command, global)?;
         let subject = topic::notice::Subject::of(&command);
         let command = Box::pin(route(command, &global, output));
         let mut work = std::pin::pin!(topic::notice::around(subject, command, &global, output));
@@ -169,6 +170,33 @@ fn online(
     // Don't wait for a thread that may be reading stdin.
     runtime.shutdown_timeout(Duration::ZERO);
     ended
+}
+
+/// Applications follow the site that writes. Operators' commands stay at the site that they name.
+fn with_sites(command: &Command, global: Global) -> Result<Global, Failure> {
+    match command {
+        Command::Log(_)
+        | Command::Topic(_)
+        | Command::Append(_)
+        | Command::Read(_)
+        | Command::Tail(_)
+        | Command::Put(_)
+        | Command::Get(_)
+        | Command::DeleteKey(_)
+        | Command::Scan(_)
+        | Command::Consume(_)
+        | Command::Redrive(_)
+        | Command::Cursor(_)
+        | Command::Lock(_)
+        | Command::Fence(_) => global.open_other_sites(),
+        Command::Gateway(_) => {
+            // A gateway's callers hold the state that reveals a loss.
+            let mut global = global.open_other_sites()?;
+            global.other_sites.follow_promotions = true;
+            Ok(global)
+        }
+        _ => Ok(global),
+    }
 }
 
 async fn route(command: Command, global: &Global, output: Output) -> Result<Exit, Failure> {

@@ -11,6 +11,7 @@
 //! | `append`, `atomic`, `read`, `tail`, `logs`, `cursors`, `claims` | the operations, each with its route |
 //! | `table` | the operations on the rows of tables |
 //! | `topics` | listing, describing and changing topics |
+//! | `health` | checks for load balancers |
 //! | `console/` | the page at `/` |
 //! | `answers`, `problem` | what answers and refusals have in common |
 //! | `callers` | as whom the gateway calls the cluster |
@@ -27,6 +28,7 @@ mod callers;
 mod claims;
 mod content;
 mod cursors;
+mod health;
 mod json;
 mod logs;
 mod names;
@@ -76,6 +78,7 @@ const OPENAPI: &str = include_str!("openapi.json");
 /// Everything that can be called.
 const OPERATIONS: &[&[Operation]] = &[
     operations::FILES,
+    health::OPERATIONS,
     logs::OPERATIONS,
     topics::OPERATIONS,
     append::OPERATIONS,

@@ -41,7 +41,11 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let advice = advice(error.kind()).map(str::to_owned);
         Self {
-            status: status(error.kind()),
+            status: match error.kind() {
+                // The gateway waits for one of its sites to write.
+                ErrorKind::ReadOnly if error.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
+                kind => status(kind),
+            },
             advice,
             error,
             allow: None,

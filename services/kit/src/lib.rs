@@ -26,6 +26,7 @@ pub mod input;
 pub mod listing;
 pub mod local_config;
 pub mod options;
+pub mod other_sites;
 pub mod output;
 pub mod profile;
 pub mod sdk;

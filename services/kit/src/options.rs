@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::{
     endpoints::{self, Endpoints},
+    other_sites::OtherSites,
     output::{Color, Format, units},
 };
 
@@ -39,6 +40,9 @@ pub struct Global {
     #[arg(long, global = true, env = "QUORATE_PROFILE")]
     #[arg(value_name = "FILE", help_heading = "Global options")]
     pub profile: Option<PathBuf>,
+    /// Linked sites.
+    #[command(flatten)]
+    pub other_sites: OtherSites,
     /// Output format: table (for people) or json (for programs)
     #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
     #[arg(hide_possible_values = true, value_name = "FORM")]

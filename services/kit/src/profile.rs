@@ -27,6 +27,9 @@ struct Profile {
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
     token_file: Option<PathBuf>,
+    /// The profiles of linked sites.
+    #[serde(default)]
+    other_sites: Vec<PathBuf>,
 }
 
 /// Adds the profile's settings where neither an option nor the environment has given any. If the
@@ -82,6 +85,12 @@ fn add(global: &mut Global, profile: Profile, file: &Path) -> Result<(), Failure
         let endpoints = endpoints
             .map_err(|why| Failure::refused(format!("{}: endpoints: {why}", file.display())))?;
         global.given_endpoints = Some(endpoints);
+        if global.other_sites.profiles.is_empty() {
+            let has_own = profile.certificate.is_some() || profile.token_file.is_some();
+            global.other_sites.replace_credentials = has_own && global.has_credentials();
+            let files = profile.other_sites.into_iter().map(|path| dir.join(expand_home(path)));
+            global.other_sites.profiles = files.collect();
+        }
     }
     // A certificate and its key come from the same place.
     if global.certificate.is_none() && global.key.is_none() {
@@ -108,7 +117,7 @@ fn read(file: &Path, required: bool) -> Result<Option<Profile>, Failure> {
         let line = why.span().map(|span| 1 + text[..span.start].matches('\n').count());
         let line = line.map(|line| format!(", line {line}")).unwrap_or_default();
         Failure::refused(format!("the profile {}{line}: {}", file.display(), why.message()))
-            .advise("its settings are endpoints, ca, certificate, key and token_file")
+            .advise("its settings are endpoints, ca, certificate, key, token_file and other_sites")
     })
 }
 

@@ -66,7 +66,13 @@ pub fn builder(global: &Global) -> ClientBuilder {
     if let Some(file) = &global.token_file {
         builder = builder.token_file(file);
     }
-    builder.request_timeout(global.timeout())
+    for site in global.further_sites() {
+        builder = builder.other_site(self::builder(&site));
+    }
+    builder
+        .request_timeout(global.timeout())
+        .wait_for_switch(global.other_sites.wait_for_switch)
+        .follow_promotions(global.other_sites.follow_promotions)
 }
 
 /// The address in `--node`.

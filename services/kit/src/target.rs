@@ -72,6 +72,9 @@ impl Target {
             let file = if file.exists() { shell::path(file) } else { "FILE".to_owned() };
             options.push(format!("{option} {file}"));
         }
+        for file in &global.other_sites.profiles {
+            options.push(format!("--other-site {}", shell::path(file)));
+        }
         Self { options: options.join(" ") }
     }
 

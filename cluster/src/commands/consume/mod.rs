@@ -122,12 +122,18 @@ async fn open(
     // The explanations name a time limit, which only the start has.
     let (opened, explainer) = (Arc::new(AtomicBool::new(false)), sdk::Explainer::new(global));
     let is_open = opened.clone();
-    let client = sdk::listening_client(global, move |waiting| {
+    let mut global = global.clone();
+    global.other_sites.wait_for_switch = args.wait_for_switch;
+    let client = sdk::listening_client(&global, move |waiting| {
         if let Some(line) = explainer.explain(waiting).filter(|_| !is_open.load(Ordering::Relaxed))
         {
             output.note(&line);
         }
     })?;
+    if let Err(error) = client.writing_site(log).await {
+        output.remark(&format!("waiting: {}", sdk::plain(error.message())));
+        client.await_writing_site(log).await?;
+    }
     if scope == Scope::Topic {
         let consumer = topic::open(args, &client, output).await?;
         opened.store(true, Ordering::Relaxed);

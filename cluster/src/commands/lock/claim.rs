@@ -194,7 +194,7 @@ impl Held {
             let due = renewed.borrow().renew_at();
             sleep(due.saturating_sub(lease::now()).max(RENEWAL_PAUSE)).await;
             let lease = Lease::requested_now(self.lease.length);
-            let nodes = self.client.endpoints().into_iter();
+            let nodes = self.client.each_site().into_iter().flat_map(|site| site.endpoints());
             let mut through_any: FuturesUnordered<_> =
                 nodes.map(|node| self.renew_through(self.client.pinned_to(&node))).collect();
             let answer = tokio::select! {

@@ -56,7 +56,11 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
                 return list(&client, prefix, *all, &consistency, output).await;
             };
             let only = node.parse().map_err(|why| Failure::usage(format!("--node: {why}")))?;
-            let client = sdk::client(&Global { given_endpoints: Some(only), ..global.clone() })?;
+            let client = sdk::client(&Global {
+                given_endpoints: Some(only),
+                other_sites: Default::default(),
+                ..global.clone()
+            })?;
             list(&client, prefix, *all, &consistency, output).await
         }
         LogCommand::Describe { name, consistency, bookmark } => {

@@ -226,6 +226,11 @@ async fn replica<V: Health>(
     Query(query): Parameters,
 ) -> Result<Response, Refusal> {
     let (link, others): (Vec<_>, Vec<_>) = query.into_iter().partition(|(name, _)| name == LINK);
+    if let Some((other, _)) = others.iter().find(|(name, _)| name != "max_lag") {
+        return Err(refusal(format!(
+            "unknown parameter {other:?}; this path has only max_lag and link"
+        )));
+    }
     let link = only(LINK, Query(link))?;
     let max_lag = MaxLag::of(Query(others))?;
     let bound = max_lag.bound.unwrap_or(DEFAULT_MAX_LAG);

@@ -199,7 +199,10 @@ async fn who_leads_and_whether_it_is_this_node() {
 async fn a_mistyped_parameter_is_refused() {
     let server = Server::start().await;
     let table = [
-        ("/replica?maxlag=2s", "unknown parameter \"maxlag\"; this path has only max_lag\n"),
+        (
+            "/replica?maxlag=2s",
+            "unknown parameter \"maxlag\"; this path has only max_lag and link\n",
+        ),
         ("/readyz?max_lag=2s&local=1", "unknown parameter \"local\"; this path has only max_lag\n"),
         ("/leader?locale=1", "unknown parameter \"locale\"; this path has only local\n"),
         ("/leader?local=1&local=0", "local is given 2 times; give it once\n"),

@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::future::select_ok;
+use quorate_proto::cluster::id_in;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -85,7 +86,7 @@ impl Members {
     }
 
     /// `global` with all endpoints: the profile's first.
-    fn add_to(&self, global: &Global) -> Global {
+    pub(crate) fn add_to(&self, global: &Global) -> Global {
         let Known { listed, members, removed, cluster, .. } = &self.known;
         let others: BTreeSet<_> =
             members.iter().chain(&self.nearby).filter(|at| !listed.contains(at)).collect();
@@ -109,6 +110,13 @@ impl Members {
                 asked = ask(global).await;
             }
             if let Some(Answer { cluster, members }) = asked {
+                let known = self.known.cluster.as_deref().map(id_in);
+                if known.is_some_and(|known| known != id_in(&cluster)) {
+                    // The endpoints may be those of two sites, and neither has lost the other's members.
+                    self.known.members.clear();
+                    self.known.removed.clear();
+                    self.nearby.clear();
+                }
                 self.known.cluster = Some(cluster);
                 self.learn(members.iter().map(|address| self.url(address)).collect());
             }

@@ -197,8 +197,11 @@ fn advice(error: &Error) -> Option<String> {
              also needs --trim-acknowledged, and quorate cursor list LOG shows which cursor keeps it full"
                 .into()
         }
+        ErrorKind::ReadOnly if error.is_retryable() => {
+            "quorate mirror status shows which site writes; repeat a switch that was interrupted".into()
+        }
         ErrorKind::ReadOnly => {
-            "if the log is a mirror's copy, write at the source site (quorate mirror status); if it is being \
+            "if the log is a mirror's copy, write at the source site (quorate mirror status), or add --other-site PROFILE to follow it; if it is being \
              restored, wait, or repeat the restore if it was interrupted"
                 .into()
         }

@@ -78,6 +78,7 @@ async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
         token_file: None,
         profile: Some(from.to_owned()),
         output: here.output,
+        other_sites: Default::default(),
         given_timeout: here.given_timeout,
         color: here.color,
     })?;
