@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`options`], [`endpoints`], [`profile`] | which cluster to use, and with which credentials |
+//! | [`options`], [`endpoints`], [`profile`], [`other_sites`] | which cluster to use, and with which credentials |
 //! | [`sdk`] | the client SDK, set up from those options |
 //! | [`exit`], [`detail`] | exit codes and error messages, for people and for programs |
 //! | [`listing`] | the logs of the groups that are available |

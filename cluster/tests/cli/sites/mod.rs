@@ -6,6 +6,7 @@ mod document;
 mod ending;
 mod feed;
 mod fixture;
+mod following;
 mod library;
 mod payments;
 mod placed;
