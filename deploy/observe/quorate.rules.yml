@@ -372,6 +372,25 @@ groups:
             The runner is down, or can't reach one of the sites; `quorate mirror status` gives the reason. See
             docs/sites.md#failures.
 
+      - alert: QuorateLinkSilent
+        expr: max by (cluster, link) (quorate_link_silence_seconds > quorate_link_silence_limit_seconds)
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: The source of link {{ $labels.link }} has no contact with its mirror
+          description: >-
+            New records have no copy at the other site. That site or the runner is down, or the runner can't reach
+            every node here. See docs/sites.md#failures.
+
+      - alert: QuorateLinkSkippedRecords
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="link_skipped"}[1m])) == 1
+        labels: {severity: warn}
+        annotations:
+          summary: A mirror has skipped records that expired before they were copied
+          description: >-
+            Keep records at the source for longer than any outage of the link. `quorate mirror status` counts
+            them. See docs/sites.md#failures.
+
       - alert: QuorateLinkRefusesAppends
         expr: max by (cluster, link) (quorate_link_unconfirmed_seconds > quorate_link_loss_limit_seconds)
         for: 1m

@@ -468,6 +468,21 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateLinkBehind",alertstate="firing",link="old",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="QuorateLinkBehind",alertstate="firing",link="unproven",severity="page"}', value: 1}
 
+  - name: a source without contact, and a mirror that has skipped records
+    interval: 15s
+    input_series:
+      - {series: 'quorate_link_silence_seconds{instance="a",link="lost"}', values: '0+15x60'}
+      - {series: 'quorate_link_silence_limit_seconds{instance="a",link="lost"}', values: '60x60'}
+      - {series: 'quorate_link_silence_seconds{instance="a",link="lax"}', values: '0+15x60'}
+      - {series: 'quorate_alarm{cluster="one",instance="b",name="link_skipped"}', values: '0x30 1x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateLinkSilent",alertstate="firing",link="lost",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateLinkSkippedRecords",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+
   - name: a table near its limit
     interval: 1m
     input_series:

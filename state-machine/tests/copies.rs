@@ -29,14 +29,20 @@ pub(super) struct Group {
     pub(super) items: Vec<ApplyItem>,
     /// The leader's tenure. Its wall clock stands still, except in `run_at`.
     led_ms: Option<u64>,
+    term: Term,
     /// Long histories are applied again in only so many ways.
     pub(super) most_splits: usize,
 }
 
 impl Group {
     pub(super) fn new() -> Self {
-        let mut this =
-            Self { state: Memory::new(), items: Vec::new(), led_ms: None, most_splits: usize::MAX };
+        let mut this = Self {
+            state: Memory::new(),
+            items: Vec::new(),
+            led_ms: None,
+            term: Term(1),
+            most_splits: usize::MAX,
+        };
         this.ok(RaiseLevel { level: FormatLevel::COPIES, version: "0.8.0".to_owned() });
         this
     }
@@ -57,11 +63,17 @@ impl Group {
         wall: u64,
     ) -> Result<Accepted, Refused> {
         let mut entry = match self.led_ms {
-            Some(ms) => EntryBuilder::with_tenure(Tenure { term: Term(1), ms }),
+            Some(ms) => EntryBuilder::with_tenure(Tenure { term: self.term, ms }),
             None => EntryBuilder::new(),
         };
         entry.push(&command.into());
         self.run_bytes(entry.finish(TimestampMs(wall)))
+    }
+
+    /// Later entries are those of a new leader.
+    pub(super) fn elect(&mut self) {
+        self.term.0 += 1;
+        self.led_ms = Some(0);
     }
 
     pub(super) fn pass(&mut self, ms: u64) {
@@ -69,7 +81,7 @@ impl Group {
     }
 
     pub(super) fn run_bytes(&mut self, payload: Bytes) -> Result<Accepted, Refused> {
-        let at = LogPoint { term: Term(1), index: LogIndex(self.items.len() as u64 + 1) };
+        let at = LogPoint { term: self.term, index: LogIndex(self.items.len() as u64 + 1) };
         self.items.push(ApplyItem { at, payload: Some(payload), membership: None });
         let outcomes = self.state.apply(&self.items[self.items.len() - 1..]);
         outcomes.expect("no damage").remove(0).remove(0).result

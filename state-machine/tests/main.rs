@@ -9,6 +9,8 @@ mod copies;
 mod counting;
 mod entry;
 mod golden;
+mod handover;
+mod mirror_contact;
 mod mirrored_topics;
 mod mirrors;
 mod producers;

@@ -14,9 +14,9 @@ use crate::{
 /// Warnings that explain failures, as every critical alarm does.
 const EXPLAINING: [&str; 4] = ["data_damaged", "link_behind", "overloaded", "slow_disk"];
 
-/// These report the last minute or day by design, or the state of the disk that the runner uses.
-const LASTING: [&str; 5] =
-    ["damage_repaired", "rebuilt", "overloaded", "slow_disk", "disk_filling"];
+/// These report the last minute, hour or day by design, or the state of the disk that the runner uses.
+const LASTING: [&str; 6] =
+    ["damage_repaired", "link_skipped", "rebuilt", "overloaded", "slow_disk", "disk_filling"];
 
 /// How long one site has failed without an alarm.
 #[derive(Debug, Default)]

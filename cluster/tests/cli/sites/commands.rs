@@ -15,17 +15,17 @@ fn append(site: &Site, log: &str, lines: &str) {
     assert!(output.status.success(), "{output:?}");
 }
 
-fn link(site: &Site) -> Value {
+pub(super) fn link(site: &Site) -> Value {
     site.json(&["mirror", "status", "dr"])["links"][0].take()
 }
 
 /// `quorate mirror COMMAND dr --from PROFILE OPTIONS`.
-fn line<'a>(command: &'a str, other: &'a Site, options: &[&'a str]) -> Vec<&'a str> {
+pub(super) fn line<'a>(command: &'a str, other: &'a Site, options: &[&'a str]) -> Vec<&'a str> {
     [&["mirror", command, "dr", "--from", &other.profile], options].concat()
 }
 
 #[track_caller]
-fn has(text: &str, part: &str) {
+pub(super) fn has(text: &str, part: &str) {
     assert!(text.contains(part), "no {part:?} in:\n{text}");
 }
 

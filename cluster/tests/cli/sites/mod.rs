@@ -2,11 +2,13 @@
 
 mod clients;
 mod commands;
+mod contact;
 mod document;
 mod ending;
 mod feed;
 mod fixture;
 mod following;
+mod handover;
 mod library;
 mod payments;
 mod placed;

@@ -103,3 +103,24 @@ pub(super) fn check_caller(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::v1::{Record, Row};
+
+    use super::*;
+
+    #[test]
+    fn only_a_caller_that_would_drop_a_time_to_live_is_refused() {
+        let passes = |format_level, ttl_ms| {
+            let row =
+                Row { record: Some(Record { ttl_ms, ..Record::default() }), ..Row::default() };
+            let rows = Some(wire::Rows { rows: vec![row], ..Default::default() });
+            let changes = vec![wire::LogChange { rows, ..Default::default() }];
+            let response = wire::ExportResponse { changes, ..Default::default() };
+            check_caller(&wire::Open { format_level, ..Default::default() }, &response).is_ok()
+        };
+        assert!(passes(0, None) && passes(14, Some(5)));
+        assert!(!passes(0, Some(5)));
+    }
+}
