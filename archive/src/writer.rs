@@ -98,6 +98,7 @@ impl Writer {
             fingerprint: if log.lacks_rows() { 0 } else { log.fingerprint },
             start_offset: log.info.start_offset,
             lacks_rows: log.lacks_rows(),
+            ..Default::default()
         })
         .collect()
     }

@@ -10,6 +10,7 @@ pub mod alarms;
 pub mod cluster;
 mod codec;
 pub mod groups;
+pub mod lineage;
 pub mod patterns;
 mod placement;
 pub mod refusals;

@@ -15,6 +15,7 @@
 //! | expiry   | `X` incarnation, bucket, producer id                            | empty                        |
 //! | mark     | `D` log index                                                   | [`crate::values::DigestMark`]|
 //! | term     | `T` log index of the first entry of a term                      | the term, u64 big-endian     |
+//! | history  | `t` log index of the first command of a term                    | its [`crate::history`] mark  |
 //! | due      | `R` time, incarnation                                           | empty                        |
 //! | cursor   | `C` incarnation                                                 | number of the log's cursors  |
 //! | cursor   | `C` incarnation, name                                           | [`crate::cursor::Cursor`]    |
@@ -83,6 +84,8 @@ pub const EXPIRY: u8 = b'X';
 pub const MARK: u8 = b'D';
 /// Table of terms by their first entry.
 pub const TERM: u8 = b'T';
+/// Table of the terms' marks.
+pub const TERM_MARK: u8 = b't';
 /// Table of logs by when their retention has to be checked.
 pub const DUE: u8 = b'R';
 /// Table of principals.
@@ -593,6 +596,12 @@ pub fn parse_due(key: &[u8]) -> Result<(TimestampMs, Incarnation), Malformed> {
 #[must_use]
 pub fn term(first: LogIndex) -> Key {
     key(TERM, [first.0])
+}
+
+/// Key of the mark that holds from the entry at `first` on.
+#[must_use]
+pub fn term_mark(first: LogIndex) -> Key {
+    key(TERM_MARK, [first.0])
 }
 
 /// The first entry of the term with this key.

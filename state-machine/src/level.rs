@@ -191,6 +191,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::JointStep, 1, FormatLevel::SPLITS),
     (Form::Placement, 1, FormatLevel::SPLITS),
     (Form::Ties, 1, FormatLevel::SAFEGUARDS),
+    (Form::Log, 13, FormatLevel::SAFEGUARDS), // its lineage, then another form
 ];
 
 /// The meaning of a number.

@@ -13,6 +13,7 @@
 //! | `apply`, `change`, `read` | how entries change the state, and how it is read |
 //! | `view`, `memory`, `rocks`, `image`, `store` | where the state is kept |
 //! | `topic` | which logs are the partitions of a topic, for rules and links |
+//! | `lineage`, `history` | which incarnations a log continues; which points a group has passed |
 //! | `planted` | faults that tests switch on |
 //!
 //! Each feature has a folder. Its `commands.rs` has every command's definition, answer, codec, format
@@ -50,10 +51,12 @@ pub mod cursor;
 pub mod digest;
 pub mod entry;
 mod group;
+pub mod history;
 pub mod image;
 pub mod keys;
 pub mod level;
 pub mod limits;
+pub mod lineage;
 mod logs;
 pub mod memory;
 pub mod mirror;

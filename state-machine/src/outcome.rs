@@ -8,6 +8,7 @@ use crate::{
     attributes::Attributes,
     cursor::{Claimed, Cursor, CursorName},
     level::FormatLevel,
+    lineage::Lineage,
     mirror::{Link, LinkName, Mirroring},
     retention::Retention,
     split::Share,
@@ -115,6 +116,8 @@ pub struct Mirrored {
     pub deleted: Vec<Incarnation>,
     /// Logs that were trimmed, or now show another incarnation.
     pub changed: Vec<Incarnation>,
+    /// Logs that were cut, or got batches before their start.
+    pub reshaped: Vec<Incarnation>,
     /// The batches that were new, in order.
     pub batches: Vec<Appended>,
 }
@@ -189,6 +192,8 @@ pub struct LogDescription {
     pub table: Option<Box<Table>>,
     /// 0: it never had attributes.
     pub attributes_version: u64,
+    /// The incarnations that it continues.
+    pub lineage: Lineage,
     /// They are in another row. Answers to commands have them; for reads, see
     /// [`crate::read::Reader::with_attributes`].
     pub attributes: Option<Attributes>,

@@ -5,6 +5,7 @@ mod batches;
 mod check;
 mod compaction;
 mod export;
+mod history;
 mod lag;
 mod links;
 mod record_times;

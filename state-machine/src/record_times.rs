@@ -107,6 +107,56 @@ pub(crate) fn trim<V: View>(
     Ok(())
 }
 
+/// Deletes the stretches past the end of a log that was cut. Their times pass to the last stretch,
+/// for which an upper bound is enough. The caller stores the log.
+pub(crate) fn cut<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+) -> Result<(), ViewError> {
+    let Some(mut index) = log.record_times else { return Ok(()) };
+    let stays = index.indexed_from.max(log.start_offset) < log.next_offset;
+    let from = keys::stretch(log.incarnation, if stays { log.next_offset } else { Offset(0) });
+    for (key, row) in session.scan(&from, &keys::after_incarnation(STRETCH, log.incarnation))? {
+        index.latest_ms = index.latest_ms.max(time_in(&row)?);
+        session.set_row(key, None);
+    }
+    index.last_from = index.last_from.min(log.next_offset);
+    index.bytes_before = index.bytes_before.min(log.total_bytes);
+    log.record_times = stays.then_some(index);
+    Ok(())
+}
+
+/// Indexes the batches that a log has got before `old_start`, as one stretch. `own_ms` is the latest
+/// timestamp of their records. The caller stores the log.
+pub(crate) fn lower_start<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    old_start: Offset,
+    own_ms: Option<i64>,
+) -> Result<(), ViewError> {
+    if own_ms.is_none() && log.record_times.is_none() {
+        return Ok(());
+    }
+    let index = log.record_times.get_or_insert(RecordTimes {
+        indexed_from: log.next_offset,
+        last_from: log.next_offset,
+        bytes_before: log.total_bytes,
+        latest_ms: i64::MIN,
+    });
+    let key = keys::stretch(log.incarnation, index.indexed_from.max(old_start));
+    let stored_ms = session.row(&key)?.as_deref().map(time_in).transpose()?;
+    let latest_ms = own_ms.into_iter().chain(stored_ms).fold(signed(log.last_timestamp), i64::max);
+    session.set_row(key, Some(Bytes::copy_from_slice(&latest_ms.to_le_bytes())));
+    index.indexed_from = index.indexed_from.min(log.start_offset);
+    // The next batch may end the last stretch at the same offset, and so replace that row.
+    index.latest_ms = index.latest_ms.max(latest_ms);
+    Ok(())
+}
+
+fn time_in(row: &[u8]) -> Result<i64, ViewError> {
+    Input(row).array().map(i64::from_le_bytes).map_err(ViewError::damaged("the row of a stretch"))
+}
+
 fn ending_after(incarnation: Incarnation, offset: Offset) -> Key {
     keys::stretch(incarnation, Offset(offset.0.saturating_add(1)))
 }

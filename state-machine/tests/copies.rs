@@ -184,6 +184,7 @@ pub(super) fn begin(start: u64) -> LogCopy {
             owner,
             table: None,
             attributes: None,
+            trimmed_on_request: None,
         }),
         ..step()
     }
@@ -201,7 +202,14 @@ fn batches(firsts: &[u64]) -> LogCopy {
 
 pub(super) fn finish(next: u64, fenced: bool) -> LogCopy {
     let (next, epoch_floor) = (Offset(next), WriterEpoch(3));
-    let finish = FinishCopy { next, epoch_floor, fenced, next_claim: 9, retention: None };
+    let finish = FinishCopy {
+        next,
+        epoch_floor,
+        fenced,
+        next_claim: 9,
+        retention: None,
+        lineage: Default::default(),
+    };
     LogCopy { finish: Some(finish), ..step() }
 }
 

@@ -51,6 +51,7 @@ fn request(group: &mut Group, patterns: &str, update: LogUpdate) -> MirrorLogs {
         sequence: 1,
         epoch_floor: WriterEpoch(0),
         logs: vec![update],
+        history: None,
     }
 }
 

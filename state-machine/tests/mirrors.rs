@@ -60,6 +60,8 @@ pub(super) fn source() -> SourceLog {
         handover: Default::default(),
         table: None,
         attributes: None,
+        lineage: Default::default(),
+        relayed: false,
     }
 }
 
@@ -75,6 +77,7 @@ pub(super) fn update(source: SourceLog, firsts: &[u64]) -> LogUpdate {
         deleted_cursors: Vec::new(),
         partial: false,
         rows: Default::default(),
+        reshape: Default::default(),
     }
 }
 
@@ -108,6 +111,7 @@ impl Runner {
             sequence: *sequence,
             epoch_floor,
             logs: vec![update],
+            history: None,
         }
     }
 }

@@ -391,6 +391,7 @@ pub(super) fn restore(name: LogName, complete: bool) -> CopyLogs {
             owner: None,
             table,
             attributes: None,
+            trimmed_on_request: None,
         }),
         rows: Rows { reset: false, rows, complete },
         batches: vec![copied(4, &[("c", Some("1")), ("b", Some("2"))])],
@@ -401,6 +402,7 @@ pub(super) fn restore(name: LogName, complete: bool) -> CopyLogs {
             fenced: false,
             next_claim: 1,
             retention: None,
+            lineage: Default::default(),
         }),
     };
     CopyLogs { logs: vec![log] }

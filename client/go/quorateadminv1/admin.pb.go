@@ -28,6 +28,58 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// What a copy was told about the other site. It ends with the next run or role.
+type LinkNotice int32
+
+const (
+	LinkNotice_LINK_NOTICE_UNSPECIFIED LinkNotice = 0
+	// A switch to this site has sealed the source, or is about to.
+	LinkNotice_LINK_NOTICE_SWITCHING LinkNotice = 1
+	// The other site was promoted by force, and this one has to rejoin.
+	LinkNotice_LINK_NOTICE_OVERRULED LinkNotice = 2
+)
+
+// Enum value maps for LinkNotice.
+var (
+	LinkNotice_name = map[int32]string{
+		0: "LINK_NOTICE_UNSPECIFIED",
+		1: "LINK_NOTICE_SWITCHING",
+		2: "LINK_NOTICE_OVERRULED",
+	}
+	LinkNotice_value = map[string]int32{
+		"LINK_NOTICE_UNSPECIFIED": 0,
+		"LINK_NOTICE_SWITCHING":   1,
+		"LINK_NOTICE_OVERRULED":   2,
+	}
+)
+
+func (x LinkNotice) Enum() *LinkNotice {
+	p := new(LinkNotice)
+	*p = x
+	return p
+}
+
+func (x LinkNotice) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LinkNotice) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_admin_v1_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (LinkNotice) Type() protoreflect.EnumType {
+	return &file_quorate_admin_v1_admin_proto_enumTypes[0]
+}
+
+func (x LinkNotice) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LinkNotice.Descriptor instead.
+func (LinkNotice) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{0}
+}
+
 type LinkRole int32
 
 const (
@@ -63,11 +115,11 @@ func (x LinkRole) String() string {
 }
 
 func (LinkRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[0].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[1].Descriptor()
 }
 
 func (LinkRole) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[0]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[1]
 }
 
 func (x LinkRole) Number() protoreflect.EnumNumber {
@@ -76,7 +128,7 @@ func (x LinkRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LinkRole.Descriptor instead.
 func (LinkRole) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{0}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{1}
 }
 
 type NodeDuty int32
@@ -115,11 +167,11 @@ func (x NodeDuty) String() string {
 }
 
 func (NodeDuty) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[1].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[2].Descriptor()
 }
 
 func (NodeDuty) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[1]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[2]
 }
 
 func (x NodeDuty) Number() protoreflect.EnumNumber {
@@ -128,7 +180,7 @@ func (x NodeDuty) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeDuty.Descriptor instead.
 func (NodeDuty) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{1}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
 type MoveReason int32
@@ -189,11 +241,11 @@ func (x MoveReason) String() string {
 }
 
 func (MoveReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[2].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[3].Descriptor()
 }
 
 func (MoveReason) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[2]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[3]
 }
 
 func (x MoveReason) Number() protoreflect.EnumNumber {
@@ -202,7 +254,7 @@ func (x MoveReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MoveReason.Descriptor instead.
 func (MoveReason) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
@@ -919,6 +971,10 @@ type WhoAmIResponse struct {
 	// The caller may do everything, which includes an anonymous caller while permissions are not enforced.
 	Administrator bool   `protobuf:"varint,2,opt,name=administrator,proto3" json:"administrator,omitempty"`
 	ClusterId     []byte `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// For clients that follow the writing site: this node's links, each with the state of the group that has changed
+	// last, and the age of the oldest. Only name, id, role, peer, term, `forced` and age are set, and those patterns that
+	// overlap the caller's rules. Releases before 0.9.0 send none.
+	Links         []*LinkStatus `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -970,6 +1026,13 @@ func (x *WhoAmIResponse) GetAdministrator() bool {
 func (x *WhoAmIResponse) GetClusterId() []byte {
 	if x != nil {
 		return x.ClusterId
+	}
+	return nil
+}
+
+func (x *WhoAmIResponse) GetLinks() []*LinkStatus {
+	if x != nil {
+		return x.Links
 	}
 	return nil
 }
@@ -1249,9 +1312,9 @@ type LinkStatus struct {
 	Term uint64 `protobuf:"varint,7,opt,name=term,proto3" json:"term,omitempty"`
 	// This site was promoted by force, and the other has not rejoined yet.
 	Forced bool `protobuf:"varint,8,opt,name=forced,proto3" json:"forced,omitempty"`
-	// The source refuses appends while an older one is not confirmed by the mirror. 0: no bound.
+	// The source refuses appends while the last cut that its mirror has confirmed is older. 0: no bound.
 	MaxLossMs uint64 `protobuf:"varint,9,opt,name=max_loss_ms,json=maxLossMs,proto3" json:"max_loss_ms,omitempty"`
-	// A copy that is older raises the alarm link_behind. 0: never.
+	// A copy that is older raises the alarm link_behind, and so does a source without contact for longer. 0: never.
 	MaxAgeMs uint64 `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
 	// The number of the runner that may write. It rises with each new runner. 0: there was none in this role.
 	Run uint64 `protobuf:"varint,11,opt,name=run,proto3" json:"run,omitempty"`
@@ -1265,6 +1328,15 @@ type LinkStatus struct {
 	Runner *RunnerStatus `protobuf:"bytes,15,opt,name=runner,proto3" json:"runner,omitempty"`
 	// The topics that begin in this group, and of which the links to the peer cover only some partitions.
 	PartialTopics []string `protobuf:"bytes,16,rep,name=partial_topics,json=partialTopics,proto3" json:"partial_topics,omitempty"`
+	// Only at a source, from format level 14 on.
+	Contact *LinkContact `protobuf:"bytes,20,opt,name=contact,proto3" json:"contact,omitempty"`
+	Notice  LinkNotice   `protobuf:"varint,21,opt,name=notice,proto3,enum=quorate.admin.v1.LinkNotice" json:"notice,omitempty"`
+	// The time since records were skipped that had expired at the source, and that no table has as rows.
+	SkippedAgoMs *uint64 `protobuf:"varint,22,opt,name=skipped_ago_ms,json=skippedAgoMs,proto3,oneof" json:"skipped_ago_ms,omitempty"`
+	// The other site went back in time while it was the source. Nothing is copied until an operator chooses a history.
+	Diverged bool `protobuf:"varint,30,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// Source: the mirror has not caught up since a rejoin or a change of its source, or within `max_age_ms` of its creation.
+	AwaitsCopy    bool `protobuf:"varint,31,opt,name=awaits_copy,json=awaitsCopy,proto3" json:"awaits_copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1411,6 +1483,114 @@ func (x *LinkStatus) GetPartialTopics() []string {
 	return nil
 }
 
+func (x *LinkStatus) GetContact() *LinkContact {
+	if x != nil {
+		return x.Contact
+	}
+	return nil
+}
+
+func (x *LinkStatus) GetNotice() LinkNotice {
+	if x != nil {
+		return x.Notice
+	}
+	return LinkNotice_LINK_NOTICE_UNSPECIFIED
+}
+
+func (x *LinkStatus) GetSkippedAgoMs() uint64 {
+	if x != nil && x.SkippedAgoMs != nil {
+		return *x.SkippedAgoMs
+	}
+	return 0
+}
+
+func (x *LinkStatus) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
+}
+
+func (x *LinkStatus) GetAwaitsCopy() bool {
+	if x != nil {
+		return x.AwaitsCopy
+	}
+	return false
+}
+
+// What a node of the source knows about its mirror.
+type LinkContact struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time since a runner showed that it reaches the mirror.
+	SilentMs uint64 `protobuf:"varint,1,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
+	// None has since this node started or got this role, and `silent_ms` counts from then.
+	NoneYet bool `protobuf:"varint,2,opt,name=none_yet,json=noneYet,proto3" json:"none_yet,omitempty"`
+	// Only with `max_loss_ms`: the age of the last confirmed cut, from which that bound counts.
+	ConfirmedMs *uint64 `protobuf:"varint,3,opt,name=confirmed_ms,json=confirmedMs,proto3,oneof" json:"confirmed_ms,omitempty"`
+	// As in RunnerStatus.
+	TokenExpiresMs uint64 `protobuf:"varint,4,opt,name=token_expires_ms,json=tokenExpiresMs,proto3" json:"token_expires_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *LinkContact) Reset() {
+	*x = LinkContact{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkContact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkContact) ProtoMessage() {}
+
+func (x *LinkContact) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkContact.ProtoReflect.Descriptor instead.
+func (*LinkContact) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *LinkContact) GetSilentMs() uint64 {
+	if x != nil {
+		return x.SilentMs
+	}
+	return 0
+}
+
+func (x *LinkContact) GetNoneYet() bool {
+	if x != nil {
+		return x.NoneYet
+	}
+	return false
+}
+
+func (x *LinkContact) GetConfirmedMs() uint64 {
+	if x != nil && x.ConfirmedMs != nil {
+		return *x.ConfirmedMs
+	}
+	return 0
+}
+
+func (x *LinkContact) GetTokenExpiresMs() uint64 {
+	if x != nil {
+		return x.TokenExpiresMs
+	}
+	return 0
+}
+
 // What a link's runner last reported to a node.
 type RunnerStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1421,14 +1601,18 @@ type RunnerStatus struct {
 	// Why it can't copy; at most 1 KiB. Empty: it can.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	// The time since that report. Set by the node.
-	SilentMs      uint64 `protobuf:"varint,4,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SilentMs uint64 `protobuf:"varint,4,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
+	// As in quorate.copy.v1.Open.
+	FormatLevel uint32 `protobuf:"varint,5,opt,name=format_level,json=formatLevel,proto3" json:"format_level,omitempty"`
+	// When the first of its tokens for the two sites expires, in milliseconds since the Unix epoch. 0: it has none.
+	TokenExpiresMs uint64 `protobuf:"varint,6,opt,name=token_expires_ms,json=tokenExpiresMs,proto3" json:"token_expires_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RunnerStatus) Reset() {
 	*x = RunnerStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1624,7 @@ func (x *RunnerStatus) String() string {
 func (*RunnerStatus) ProtoMessage() {}
 
 func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1637,7 @@ func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerStatus.ProtoReflect.Descriptor instead.
 func (*RunnerStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RunnerStatus) GetName() string {
@@ -1484,6 +1668,20 @@ func (x *RunnerStatus) GetSilentMs() uint64 {
 	return 0
 }
 
+func (x *RunnerStatus) GetFormatLevel() uint32 {
+	if x != nil {
+		return x.FormatLevel
+	}
+	return 0
+}
+
+func (x *RunnerStatus) GetTokenExpiresMs() uint64 {
+	if x != nil {
+		return x.TokenExpiresMs
+	}
+	return 0
+}
+
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A stable name for programs: the label of the metric quorate_alarm.
@@ -1506,7 +1704,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1518,7 +1716,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1531,7 +1729,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Alarm) GetName() string {
@@ -1591,7 +1789,7 @@ type RecentRequest struct {
 
 func (x *RecentRequest) Reset() {
 	*x = RecentRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1801,7 @@ func (x *RecentRequest) String() string {
 func (*RecentRequest) ProtoMessage() {}
 
 func (x *RecentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1814,7 @@ func (x *RecentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentRequest.ProtoReflect.Descriptor instead.
 func (*RecentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 type RecentResponse struct {
@@ -1640,7 +1838,7 @@ type RecentResponse struct {
 
 func (x *RecentResponse) Reset() {
 	*x = RecentResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1850,7 @@ func (x *RecentResponse) String() string {
 func (*RecentResponse) ProtoMessage() {}
 
 func (x *RecentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1863,7 @@ func (x *RecentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentResponse.ProtoReflect.Descriptor instead.
 func (*RecentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecentResponse) GetUntilMs() uint64 {
@@ -1741,7 +1939,7 @@ type TopicShare struct {
 
 func (x *TopicShare) Reset() {
 	*x = TopicShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1753,7 +1951,7 @@ func (x *TopicShare) String() string {
 func (*TopicShare) ProtoMessage() {}
 
 func (x *TopicShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1766,7 +1964,7 @@ func (x *TopicShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicShare.ProtoReflect.Descriptor instead.
 func (*TopicShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TopicShare) GetName() string {
@@ -1843,7 +2041,7 @@ type ConsumerShare struct {
 
 func (x *ConsumerShare) Reset() {
 	*x = ConsumerShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +2053,7 @@ func (x *ConsumerShare) String() string {
 func (*ConsumerShare) ProtoMessage() {}
 
 func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +2066,7 @@ func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerShare.ProtoReflect.Descriptor instead.
 func (*ConsumerShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ConsumerShare) GetCursor() string {
@@ -1899,7 +2097,7 @@ type KafkaGateway struct {
 
 func (x *KafkaGateway) Reset() {
 	*x = KafkaGateway{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2109,7 @@ func (x *KafkaGateway) String() string {
 func (*KafkaGateway) ProtoMessage() {}
 
 func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2122,7 @@ func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGateway.ProtoReflect.Descriptor instead.
 func (*KafkaGateway) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KafkaGateway) GetId() int32 {
@@ -1963,7 +2161,7 @@ type GroupCursors struct {
 
 func (x *GroupCursors) Reset() {
 	*x = GroupCursors{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2173,7 @@ func (x *GroupCursors) String() string {
 func (*GroupCursors) ProtoMessage() {}
 
 func (x *GroupCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2186,7 @@ func (x *GroupCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCursors.ProtoReflect.Descriptor instead.
 func (*GroupCursors) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GroupCursors) GetGroup() uint32 {
@@ -2035,7 +2233,7 @@ type LaggingCursor struct {
 
 func (x *LaggingCursor) Reset() {
 	*x = LaggingCursor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2047,7 +2245,7 @@ func (x *LaggingCursor) String() string {
 func (*LaggingCursor) ProtoMessage() {}
 
 func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2060,7 +2258,7 @@ func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingCursor.ProtoReflect.Descriptor instead.
 func (*LaggingCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LaggingCursor) GetLog() string {
@@ -2118,7 +2316,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2328,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2341,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Series) GetName() string {
@@ -2180,7 +2378,7 @@ type LeaderChange struct {
 
 func (x *LeaderChange) Reset() {
 	*x = LeaderChange{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2390,7 @@ func (x *LeaderChange) String() string {
 func (*LeaderChange) ProtoMessage() {}
 
 func (x *LeaderChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2403,7 @@ func (x *LeaderChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderChange.ProtoReflect.Descriptor instead.
 func (*LeaderChange) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LeaderChange) GetAtMs() uint64 {
@@ -2269,7 +2467,7 @@ type LogActivity struct {
 
 func (x *LogActivity) Reset() {
 	*x = LogActivity{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2479,7 @@ func (x *LogActivity) String() string {
 func (*LogActivity) ProtoMessage() {}
 
 func (x *LogActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2492,7 @@ func (x *LogActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogActivity.ProtoReflect.Descriptor instead.
 func (*LogActivity) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LogActivity) GetLog() *quoratev1.LogInfo {
@@ -2325,7 +2523,7 @@ type OpenPort struct {
 
 func (x *OpenPort) Reset() {
 	*x = OpenPort{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2535,7 @@ func (x *OpenPort) String() string {
 func (*OpenPort) ProtoMessage() {}
 
 func (x *OpenPort) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2350,7 +2548,7 @@ func (x *OpenPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
 func (*OpenPort) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OpenPort) GetPort() string {
@@ -2389,7 +2587,7 @@ type ForwardStatus struct {
 
 func (x *ForwardStatus) Reset() {
 	*x = ForwardStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2599,7 @@ func (x *ForwardStatus) String() string {
 func (*ForwardStatus) ProtoMessage() {}
 
 func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2612,7 @@ func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardStatus.ProtoReflect.Descriptor instead.
 func (*ForwardStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ForwardStatus) GetInFlight() uint64 {
@@ -2451,7 +2649,7 @@ type ReadCount struct {
 
 func (x *ReadCount) Reset() {
 	*x = ReadCount{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +2661,7 @@ func (x *ReadCount) String() string {
 func (*ReadCount) ProtoMessage() {}
 
 func (x *ReadCount) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +2674,7 @@ func (x *ReadCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCount.ProtoReflect.Descriptor instead.
 func (*ReadCount) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReadCount) GetLevel() string {
@@ -2549,7 +2747,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2561,7 +2759,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2574,7 +2772,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GroupStatus) GetGroup() uint32 {
@@ -2746,7 +2944,7 @@ type HeldBackBy struct {
 
 func (x *HeldBackBy) Reset() {
 	*x = HeldBackBy{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2956,7 @@ func (x *HeldBackBy) String() string {
 func (*HeldBackBy) ProtoMessage() {}
 
 func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2969,7 @@ func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBackBy.ProtoReflect.Descriptor instead.
 func (*HeldBackBy) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HeldBackBy) GetNodeId() uint64 {
@@ -2819,7 +3017,7 @@ type Members struct {
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2831,7 +3029,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2844,7 +3042,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Members) GetLogIndex() uint64 {
@@ -2893,7 +3091,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +3103,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +3116,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -2978,7 +3176,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3188,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3201,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JoinRequest) GetSecret() []byte {
@@ -3056,7 +3254,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3266,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3279,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -3170,7 +3368,7 @@ type JoinByNameRequest struct {
 
 func (x *JoinByNameRequest) Reset() {
 	*x = JoinByNameRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3380,7 @@ func (x *JoinByNameRequest) String() string {
 func (*JoinByNameRequest) ProtoMessage() {}
 
 func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3393,7 @@ func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameRequest.ProtoReflect.Descriptor instead.
 func (*JoinByNameRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *JoinByNameRequest) GetName() string {
@@ -3274,7 +3472,7 @@ type JoinByNameResponse struct {
 
 func (x *JoinByNameResponse) Reset() {
 	*x = JoinByNameResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3484,7 @@ func (x *JoinByNameResponse) String() string {
 func (*JoinByNameResponse) ProtoMessage() {}
 
 func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3497,7 @@ func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameResponse.ProtoReflect.Descriptor instead.
 func (*JoinByNameResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *JoinByNameResponse) GetAnswer() isJoinByNameResponse_Answer {
@@ -3357,7 +3555,7 @@ type WaitingNode struct {
 
 func (x *WaitingNode) Reset() {
 	*x = WaitingNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3567,7 @@ func (x *WaitingNode) String() string {
 func (*WaitingNode) ProtoMessage() {}
 
 func (x *WaitingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3580,7 @@ func (x *WaitingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingNode.ProtoReflect.Descriptor instead.
 func (*WaitingNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WaitingNode) GetName() string {
@@ -3432,7 +3630,7 @@ type NodePlace struct {
 
 func (x *NodePlace) Reset() {
 	*x = NodePlace{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3642,7 @@ func (x *NodePlace) String() string {
 func (*NodePlace) ProtoMessage() {}
 
 func (x *NodePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3655,7 @@ func (x *NodePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodePlace.ProtoReflect.Descriptor instead.
 func (*NodePlace) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NodePlace) GetClusterId() []byte {
@@ -3523,7 +3721,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3535,7 +3733,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3548,7 +3746,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DrainRequest) GetForMs() uint64 {
@@ -3582,7 +3780,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3594,7 +3792,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3607,7 +3805,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -3632,7 +3830,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3644,7 +3842,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3657,7 +3855,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -3698,7 +3896,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3908,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3921,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -3742,7 +3940,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3952,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3965,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -3787,7 +3985,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3799,7 +3997,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3812,7 +4010,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -3837,7 +4035,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4047,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4060,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -3908,7 +4106,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4118,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4131,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -3974,7 +4172,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3986,7 +4184,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3999,7 +4197,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -4018,7 +4216,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4228,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4241,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -4063,7 +4261,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4075,7 +4273,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4088,7 +4286,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -4109,7 +4307,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4121,7 +4319,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4134,7 +4332,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -4164,7 +4362,7 @@ type ScrubStatus struct {
 
 func (x *ScrubStatus) Reset() {
 	*x = ScrubStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4176,7 +4374,7 @@ func (x *ScrubStatus) String() string {
 func (*ScrubStatus) ProtoMessage() {}
 
 func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4189,7 +4387,7 @@ func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
 func (*ScrubStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ScrubStatus) GetLastPassMs() uint64 {
@@ -4223,7 +4421,7 @@ type DamageReport struct {
 
 func (x *DamageReport) Reset() {
 	*x = DamageReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4235,7 +4433,7 @@ func (x *DamageReport) String() string {
 func (*DamageReport) ProtoMessage() {}
 
 func (x *DamageReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4248,7 +4446,7 @@ func (x *DamageReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
 func (*DamageReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DamageReport) GetFoundMs() uint64 {
@@ -4304,7 +4502,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4316,7 +4514,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4329,7 +4527,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -4385,7 +4583,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4397,7 +4595,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4410,7 +4608,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -4437,7 +4635,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4647,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4660,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -4481,7 +4679,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4493,7 +4691,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4506,7 +4704,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -4526,7 +4724,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4538,7 +4736,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4551,7 +4749,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -4570,7 +4768,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4780,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4793,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -4616,7 +4814,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4826,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4839,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -4669,7 +4867,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4681,7 +4879,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4694,7 +4892,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -4727,7 +4925,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +4937,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +4950,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -4796,7 +4994,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4808,7 +5006,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4821,7 +5019,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LogDigest) GetName() string {
@@ -4873,7 +5071,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4885,7 +5083,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4898,7 +5096,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -4945,7 +5143,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5155,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5168,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -4996,7 +5194,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5008,7 +5206,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5021,7 +5219,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -5071,7 +5269,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5281,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5294,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -5127,7 +5325,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5139,7 +5337,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5152,7 +5350,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -5192,7 +5390,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5204,7 +5402,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5217,7 +5415,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -5282,7 +5480,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5492,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5505,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -5332,7 +5530,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5344,7 +5542,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5357,7 +5555,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -5381,7 +5579,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5393,7 +5591,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5406,7 +5604,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -5463,7 +5661,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5673,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5686,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -5524,7 +5722,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5734,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5747,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -5585,7 +5783,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5597,7 +5795,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5610,7 +5808,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -5651,7 +5849,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5663,7 +5861,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5676,7 +5874,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -5722,7 +5920,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5734,7 +5932,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5747,7 +5945,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 type GetPlacementResponse struct {
@@ -5767,7 +5965,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5779,7 +5977,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5792,7 +5990,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -5844,7 +6042,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +6054,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +6067,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -5921,7 +6119,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5933,7 +6131,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5946,7 +6144,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -5993,7 +6191,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6005,7 +6203,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6018,7 +6216,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -6079,7 +6277,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6091,7 +6289,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6104,7 +6302,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -6207,7 +6405,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6219,7 +6417,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6232,7 +6430,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -6267,7 +6465,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6279,7 +6477,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6292,7 +6490,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -6318,7 +6516,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6330,7 +6528,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6343,7 +6541,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -6411,12 +6609,13 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.quorate.admin.v1.RuleR\x04rule\"\x0f\n" +
-	"\rWhoAmIRequest\"i\n" +
+	"\rWhoAmIRequest\"\x9d\x01\n" +
 	"\x0eWhoAmIResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x03 \x01(\fR\tclusterId\"\x0f\n" +
+	"cluster_id\x18\x03 \x01(\fR\tclusterId\x122\n" +
+	"\x05links\x18\x04 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\"\x0f\n" +
 	"\rStatusRequest\"\xd9\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
@@ -6444,7 +6643,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\x12<\n" +
 	"\tplacement\x18\x15 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\tplacement\x123\n" +
 	"\x05scrub\x18\x19 \x01(\v2\x1d.quorate.admin.v1.ScrubStatusR\x05scrubB\x16\n" +
-	"\x14_certificate_ends_ms\"\xa4\x04\n" +
+	"\x14_certificate_ends_ms\"\x8e\x06\n" +
 	"\n" +
 	"LinkStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -6464,14 +6663,29 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x06age_ms\x18\r \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12*\n" +
 	"\x0eunconfirmed_ms\x18\x0e \x01(\x04H\x01R\runconfirmedMs\x88\x01\x01\x126\n" +
 	"\x06runner\x18\x0f \x01(\v2\x1e.quorate.admin.v1.RunnerStatusR\x06runner\x12%\n" +
-	"\x0epartial_topics\x18\x10 \x03(\tR\rpartialTopicsB\t\n" +
+	"\x0epartial_topics\x18\x10 \x03(\tR\rpartialTopics\x127\n" +
+	"\acontact\x18\x14 \x01(\v2\x1d.quorate.admin.v1.LinkContactR\acontact\x124\n" +
+	"\x06notice\x18\x15 \x01(\x0e2\x1c.quorate.admin.v1.LinkNoticeR\x06notice\x12)\n" +
+	"\x0eskipped_ago_ms\x18\x16 \x01(\x04H\x02R\fskippedAgoMs\x88\x01\x01\x12\x1a\n" +
+	"\bdiverged\x18\x1e \x01(\bR\bdiverged\x12\x1f\n" +
+	"\vawaits_copy\x18\x1f \x01(\bR\n" +
+	"awaitsCopyB\t\n" +
 	"\a_age_msB\x11\n" +
-	"\x0f_unconfirmed_ms\"\x98\x01\n" +
+	"\x0f_unconfirmed_msB\x11\n" +
+	"\x0f_skipped_ago_ms\"\xa8\x01\n" +
+	"\vLinkContact\x12\x1b\n" +
+	"\tsilent_ms\x18\x01 \x01(\x04R\bsilentMs\x12\x19\n" +
+	"\bnone_yet\x18\x02 \x01(\bR\anoneYet\x12&\n" +
+	"\fconfirmed_ms\x18\x03 \x01(\x04H\x00R\vconfirmedMs\x88\x01\x01\x12(\n" +
+	"\x10token_expires_ms\x18\x04 \x01(\x04R\x0etokenExpiresMsB\x0f\n" +
+	"\r_confirmed_ms\"\xe5\x01\n" +
 	"\fRunnerStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x0ebehind_records\x18\x02 \x01(\x04H\x00R\rbehindRecords\x88\x01\x01\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x1b\n" +
-	"\tsilent_ms\x18\x04 \x01(\x04R\bsilentMsB\x11\n" +
+	"\tsilent_ms\x18\x04 \x01(\x04R\bsilentMs\x12!\n" +
+	"\fformat_level\x18\x05 \x01(\rR\vformatLevel\x12(\n" +
+	"\x10token_expires_ms\x18\x06 \x01(\x04R\x0etokenExpiresMsB\x11\n" +
 	"\x0f_behind_records\"\xbc\x01\n" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -6854,7 +7068,12 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12.\n" +
 	"\x04duty\x18\x02 \x01(\x0e2\x1a.quorate.admin.v1.NodeDutyR\x04duty\"K\n" +
 	"\x17ChangePlacementResponse\x120\n" +
-	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map*O\n" +
+	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map*_\n" +
+	"\n" +
+	"LinkNotice\x12\x1b\n" +
+	"\x17LINK_NOTICE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15LINK_NOTICE_SWITCHING\x10\x01\x12\x19\n" +
+	"\x15LINK_NOTICE_OVERRULED\x10\x02*O\n" +
 	"\bLinkRole\x12\x19\n" +
 	"\x15LINK_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10LINK_ROLE_SOURCE\x10\x01\x12\x12\n" +
@@ -6919,213 +7138,218 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quorate_admin_v1_admin_proto_rawDescData
 }
 
-var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
-	(LinkRole)(0),                   // 0: quorate.admin.v1.LinkRole
-	(NodeDuty)(0),                   // 1: quorate.admin.v1.NodeDuty
-	(MoveReason)(0),                 // 2: quorate.admin.v1.MoveReason
-	(*Rule)(nil),                    // 3: quorate.admin.v1.Rule
-	(*Token)(nil),                   // 4: quorate.admin.v1.Token
-	(*Principal)(nil),               // 5: quorate.admin.v1.Principal
-	(*GetAccessRequest)(nil),        // 6: quorate.admin.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),       // 7: quorate.admin.v1.GetAccessResponse
-	(*ChangeAccessRequest)(nil),     // 8: quorate.admin.v1.ChangeAccessRequest
-	(*AccessOrigin)(nil),            // 9: quorate.admin.v1.AccessOrigin
-	(*ChangeAccessResponse)(nil),    // 10: quorate.admin.v1.ChangeAccessResponse
-	(*ExplainAccessRequest)(nil),    // 11: quorate.admin.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),   // 12: quorate.admin.v1.ExplainAccessResponse
-	(*WhoAmIRequest)(nil),           // 13: quorate.admin.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 14: quorate.admin.v1.WhoAmIResponse
-	(*StatusRequest)(nil),           // 15: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 16: quorate.admin.v1.StatusResponse
-	(*LinkStatus)(nil),              // 17: quorate.admin.v1.LinkStatus
-	(*RunnerStatus)(nil),            // 18: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 19: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 20: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 21: quorate.admin.v1.RecentResponse
-	(*TopicShare)(nil),              // 22: quorate.admin.v1.TopicShare
-	(*ConsumerShare)(nil),           // 23: quorate.admin.v1.ConsumerShare
-	(*KafkaGateway)(nil),            // 24: quorate.admin.v1.KafkaGateway
-	(*GroupCursors)(nil),            // 25: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 26: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 27: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 28: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 29: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 30: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 31: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 32: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 33: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 34: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 35: quorate.admin.v1.Members
-	(*Member)(nil),                  // 36: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 37: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 38: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 39: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 40: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 41: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 42: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 43: quorate.admin.v1.DrainRequest
-	(*DrainResponse)(nil),           // 44: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 45: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 46: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 47: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 48: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 49: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 50: quorate.admin.v1.ChangeMembersRequest
-	(*MembersResponse)(nil),         // 51: quorate.admin.v1.MembersResponse
-	(*RaiseLevelRequest)(nil),       // 52: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 53: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 54: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 55: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 56: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 57: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 58: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 59: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 60: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 61: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 62: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 63: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 64: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 65: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 66: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 67: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 68: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 69: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 70: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 71: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 72: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 73: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 74: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 75: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 76: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 77: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 78: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 79: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 80: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 81: quorate.admin.v1.GetPlacementResponse
-	(*NodeLoad)(nil),                // 82: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 83: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 84: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 85: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 86: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 87: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 88: quorate.admin.v1.ChangePlacementResponse
-	(*quoratev1.LogInfo)(nil),       // 89: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 90: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 91: quorate.v1.LeaderHint
+	(LinkNotice)(0),                 // 0: quorate.admin.v1.LinkNotice
+	(LinkRole)(0),                   // 1: quorate.admin.v1.LinkRole
+	(NodeDuty)(0),                   // 2: quorate.admin.v1.NodeDuty
+	(MoveReason)(0),                 // 3: quorate.admin.v1.MoveReason
+	(*Rule)(nil),                    // 4: quorate.admin.v1.Rule
+	(*Token)(nil),                   // 5: quorate.admin.v1.Token
+	(*Principal)(nil),               // 6: quorate.admin.v1.Principal
+	(*GetAccessRequest)(nil),        // 7: quorate.admin.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),       // 8: quorate.admin.v1.GetAccessResponse
+	(*ChangeAccessRequest)(nil),     // 9: quorate.admin.v1.ChangeAccessRequest
+	(*AccessOrigin)(nil),            // 10: quorate.admin.v1.AccessOrigin
+	(*ChangeAccessResponse)(nil),    // 11: quorate.admin.v1.ChangeAccessResponse
+	(*ExplainAccessRequest)(nil),    // 12: quorate.admin.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),   // 13: quorate.admin.v1.ExplainAccessResponse
+	(*WhoAmIRequest)(nil),           // 14: quorate.admin.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 15: quorate.admin.v1.WhoAmIResponse
+	(*StatusRequest)(nil),           // 16: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 17: quorate.admin.v1.StatusResponse
+	(*LinkStatus)(nil),              // 18: quorate.admin.v1.LinkStatus
+	(*LinkContact)(nil),             // 19: quorate.admin.v1.LinkContact
+	(*RunnerStatus)(nil),            // 20: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 21: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 22: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 23: quorate.admin.v1.RecentResponse
+	(*TopicShare)(nil),              // 24: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 25: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 26: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 27: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 28: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 29: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 30: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 31: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 32: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 33: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 34: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 35: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 36: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 37: quorate.admin.v1.Members
+	(*Member)(nil),                  // 38: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 39: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 40: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 41: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 42: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 43: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 44: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 45: quorate.admin.v1.DrainRequest
+	(*DrainResponse)(nil),           // 46: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 47: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 48: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 49: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 50: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 51: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 52: quorate.admin.v1.ChangeMembersRequest
+	(*MembersResponse)(nil),         // 53: quorate.admin.v1.MembersResponse
+	(*RaiseLevelRequest)(nil),       // 54: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 55: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 56: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 57: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 58: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 59: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 60: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 61: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 62: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 63: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 64: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 65: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 66: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 67: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 68: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 69: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 70: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 71: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 72: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 73: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 74: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 75: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 76: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 77: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 78: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 79: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 80: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 81: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 82: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 83: quorate.admin.v1.GetPlacementResponse
+	(*NodeLoad)(nil),                // 84: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 85: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 86: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 87: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 88: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 89: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 90: quorate.admin.v1.ChangePlacementResponse
+	(*quoratev1.LogInfo)(nil),       // 91: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 92: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 93: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
-	3,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
-	4,  // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
-	5,  // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
-	5,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
-	9,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
-	3,  // 5: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	33, // 6: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	57, // 7: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	31, // 8: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	32, // 9: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	30, // 10: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	19, // 11: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	17, // 12: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	75, // 13: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	55, // 14: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
-	0,  // 15: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	18, // 16: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	27, // 17: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	28, // 18: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	29, // 19: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	25, // 20: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	22, // 21: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
-	24, // 22: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
-	23, // 23: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
-	26, // 24: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	89, // 25: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	90, // 26: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	91, // 27: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	54, // 28: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	35, // 29: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	34, // 30: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	36, // 31: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	36, // 32: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	41, // 33: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	42, // 34: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	36, // 35: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	35, // 36: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	56, // 37: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	91, // 38: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	66, // 39: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	69, // 40: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	72, // 41: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	76, // 42: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	77, // 43: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	1,  // 44: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	78, // 45: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	79, // 46: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	2,  // 47: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	75, // 48: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	82, // 49: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	83, // 50: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	84, // 51: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	79, // 52: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	86, // 53: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	87, // 54: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	1,  // 55: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	75, // 56: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	15, // 57: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	20, // 58: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	58, // 59: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	43, // 60: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	45, // 61: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	46, // 62: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	48, // 63: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	49, // 64: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	50, // 65: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	52, // 66: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	70, // 67: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	73, // 68: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	80, // 69: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	85, // 70: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	60, // 71: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	62, // 72: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	64, // 73: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	6,  // 74: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	8,  // 75: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	11, // 76: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	13, // 77: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	37, // 78: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	67, // 79: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	39, // 80: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	16, // 81: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	21, // 82: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	59, // 83: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	44, // 84: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	51, // 85: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	47, // 86: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	51, // 87: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	51, // 88: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	51, // 89: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	53, // 90: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	71, // 91: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	74, // 92: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	81, // 93: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	88, // 94: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	61, // 95: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	63, // 96: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	65, // 97: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	7,  // 98: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	10, // 99: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	12, // 100: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	14, // 101: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	38, // 102: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	68, // 103: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	40, // 104: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	81, // [81:105] is the sub-list for method output_type
-	57, // [57:81] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	4,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
+	5,  // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
+	6,  // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
+	6,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
+	10, // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
+	4,  // 5: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
+	18, // 6: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	35, // 7: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	59, // 8: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	33, // 9: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	34, // 10: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	32, // 11: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	21, // 12: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	18, // 13: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	77, // 14: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	57, // 15: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	1,  // 16: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
+	20, // 17: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	19, // 18: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
+	0,  // 19: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
+	29, // 20: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	30, // 21: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	31, // 22: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	27, // 23: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	24, // 24: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	26, // 25: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	25, // 26: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	28, // 27: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	91, // 28: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	92, // 29: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	93, // 30: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	56, // 31: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	37, // 32: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	36, // 33: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	38, // 34: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	38, // 35: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	43, // 36: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	44, // 37: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	38, // 38: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	37, // 39: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	58, // 40: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	93, // 41: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	68, // 42: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	71, // 43: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	74, // 44: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	78, // 45: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	79, // 46: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	2,  // 47: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	80, // 48: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	81, // 49: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	3,  // 50: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	77, // 51: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	84, // 52: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	85, // 53: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	86, // 54: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	81, // 55: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	88, // 56: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	89, // 57: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	2,  // 58: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	77, // 59: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	16, // 60: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	22, // 61: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	60, // 62: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	45, // 63: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	47, // 64: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	48, // 65: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	50, // 66: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	51, // 67: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	52, // 68: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	54, // 69: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	72, // 70: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	75, // 71: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	82, // 72: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	87, // 73: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	62, // 74: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	64, // 75: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	66, // 76: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	7,  // 77: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	9,  // 78: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	12, // 79: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	14, // 80: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	39, // 81: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	69, // 82: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	41, // 83: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	17, // 84: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	23, // 85: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	61, // 86: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	46, // 87: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	53, // 88: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	49, // 89: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	53, // 90: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	53, // 91: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	53, // 92: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	55, // 93: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	73, // 94: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	76, // 95: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	83, // 96: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	90, // 97: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	63, // 98: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	65, // 99: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	67, // 100: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	8,  // 101: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	11, // 102: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	13, // 103: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	15, // 104: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	40, // 105: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	70, // 106: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	42, // 107: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	84, // [84:108] is the sub-list for method output_type
+	60, // [60:84] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -7139,20 +7363,21 @@ func file_quorate_admin_v1_admin_proto_init() {
 	file_quorate_admin_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[16].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[23].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[37].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[31].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[38].OneofWrappers = []any{
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[42].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[47].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[43].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[48].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[53].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[79].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[82].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[54].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[80].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[83].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
@@ -7166,8 +7391,8 @@ func file_quorate_admin_v1_admin_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   86,
+			NumEnums:      4,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

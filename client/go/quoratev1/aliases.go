@@ -169,6 +169,7 @@ type AppendMultiRequest = pb.AppendMultiRequest
 type AppendMultiResponse = pb.AppendMultiResponse
 type Stamp = pb.Stamp
 type LogInfo = pb.LogInfo
+type Ancestor = pb.Ancestor
 type Attributes = pb.Attributes
 type Attribute = pb.Attribute
 type Retention = pb.Retention

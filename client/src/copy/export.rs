@@ -3,10 +3,11 @@
 use std::{fmt, time::Duration};
 
 use futures::StreamExt;
-use quorate_proto::copy::v1::{ExportRequest, KnownLogs, export_request::Step};
+use prost::Message;
+use quorate_proto::copy::v1::{ExportRequest, KnownLogs, Probe, export_request::Step};
 use tokio::sync::mpsc;
 
-use super::{Cut, ExportResponse, KnownLog, Open, Opened};
+use super::{Cut, ExportResponse, KnownLog, LogProbe, Open, Opened, ProbedLog};
 use crate::{
     call::Call,
     client::Client,
@@ -17,8 +18,11 @@ use crate::{
     transport::{Answers, Endpoint, Transport},
 };
 
-/// Known logs in one request: about 1 MiB with the longest names.
-const KNOWN_AT_ONCE: usize = 4096;
+/// A request takes no more known logs once it has this many bytes.
+const KNOWN_BYTES: usize = 1 << 20;
+
+/// The most logs that a node answers in one probe.
+const PROBED_AT_ONCE: usize = 256;
 
 /// How long a node may take for the next response of a cut.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -72,8 +76,15 @@ impl Client {
             self.call(Call::read("Export", &route, &any), attempt).await?;
         let export =
             Export { client: self.clone(), endpoint, opened, requests, answers: answers.into() };
-        for logs in known.chunks(KNOWN_AT_ONCE) {
-            export.send(Step::Known(KnownLogs { logs: logs.to_vec() }));
+        let mut known = known.into_iter().peekable();
+        while known.peek().is_some() {
+            let mut logs = Vec::new();
+            let mut bytes = 0;
+            while let Some(log) = known.next_if(|_| bytes < KNOWN_BYTES) {
+                bytes += log.encoded_len();
+                logs.push(log);
+            }
+            export.send(Step::Known(KnownLogs { logs }));
         }
         Ok(export)
     }
@@ -95,6 +106,20 @@ impl Export {
     /// Asks for a cut that includes everything acknowledged so far. [`Self::next`] returns its responses.
     pub fn request(&mut self, cut: Cut) {
         self.send(Step::Cut(cut));
+    }
+
+    /// Asks about single logs, and returns the answers in the same order. No cut may be under way.
+    ///
+    /// # Errors
+    /// Those of [`Self::next`]; [`Invalid`](crate::ErrorKind::Invalid) from a release before 0.9.0.
+    pub async fn probe(&mut self, logs: &[LogProbe]) -> Result<Vec<ProbedLog>> {
+        let mut answers = Vec::new();
+        for some in logs.chunks(PROBED_AT_ONCE) {
+            self.send(Step::Probe(Probe { logs: some.to_vec() }));
+            let probed = self.next().await?.probed;
+            answers.extend(present((probed.len() == some.len()).then_some(probed), "probed")?);
+        }
+        Ok(answers)
     }
 
     fn send(&self, step: Step) {

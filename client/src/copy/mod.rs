@@ -12,12 +12,14 @@ pub use quorate_proto::{
     copy::v1::{
         ArchiveReport, BeginCopy, ChangeLinkResponse, Confirm, CopyRequest, CreateLink,
         CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, ExtendLink,
-        FinishCopy, Fork, HoldNewLogsRequest, HoldingArchive, InspectRequest, InspectResponse,
-        KnownLog, LinkKey, LinkLimits, ListLinksResponse, LogChange, LogCopy, LogState, LogUpdate,
-        MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse, ProvenGroup, Rows,
-        Salvaged, StartRun, Unconfirmed, Voters, change_link_request::Change,
+        FinishCopy, FollowPeer, Fork, HistoryPoint, HoldNewLogsRequest, HoldingArchive,
+        InspectRequest, InspectResponse, KeptRows, KnownLog, LinkKey, LinkLimits,
+        ListLinksResponse, LogChange, LogCopy, LogProbe, LogState, LogUpdate, LowerFork,
+        MirrorLogs, Open, OpenLink, Opened, ProbedLog, ProveRequest, ProveResponse, ProvenGroup,
+        Refill, Rows, Salvaged, StartRun, Unconfirmed, Voters, WrittenKeys,
+        change_link_request::Change,
     },
-    v1::{Row, TableLimits},
+    v1::{Ancestor, Row, TableLimits},
 };
 use quorate_proto::{copy::v1::SetArchiveReadsRequest, v1::StoredBatch};
 

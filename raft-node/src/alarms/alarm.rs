@@ -99,6 +99,9 @@ alarms! {
     LinkSkipped: "link_skipped" false 0
         "Less than an hour ago, a mirror skipped records that had expired at its source before they were copied."
         "Keep records at the source for longer than any outage of the link. The mirror's readers and archives lack the skipped ones; `quorate mirror status` counts them.";
+    LinkDiverged: "link_diverged" false 0
+        "The source of a link has gone back in time, so the mirror has stopped."
+        "The mirror may have records that the source has lost. `quorate mirror status` shows how to continue with either history.";
     LinkPartial: "link_partial" false 5
         "A link copies only some partitions of a topic."
         "`quorate mirror status` names the topic. Add its other partitions with `quorate mirror extend LINK --from OTHER_PROFILE`.";
@@ -155,6 +158,7 @@ impl AlarmKind {
                 | Self::ArchiveForgotten
                 | Self::ArchivePartial
                 | Self::LinkPartial
+                | Self::LinkDiverged
                 | Self::LinkSkipped
                 | Self::ArchiveDamaged
         )

@@ -40,6 +40,9 @@ pub struct Link {
     pub problem: Option<String>,
     /// It copies only some partitions of a topic.
     pub has_partial_topic: bool,
+    /// Its source has gone back in time.
+    #[serde(skip)]
+    pub diverged: bool,
     /// At a source: the time without contact with the mirror.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
@@ -96,6 +99,7 @@ impl Link {
                 .filter_map(|row| row.skipped_ago_ms)
                 .any(|ms| ms < SKIP_ALARM_MS),
             has_partial_topic: rows.iter().any(|row| !row.partial_topics.is_empty()),
+            diverged: copies.iter().any(|row| row.diverged),
         }
     }
 
@@ -153,6 +157,14 @@ pub(super) fn skipped(links: &[Link]) -> Option<String> {
     let clause =
         |link: &Link| format!("{} has skipped records that expired at its source", link.name);
     let clauses: Vec<_> = links.iter().filter(|link| link.has_just_skipped).map(clause).collect();
+    (!clauses.is_empty()).then(|| format!("Link {}.", clauses.join("; link ")))
+}
+
+/// The text of the alarm about sources that went back in time.
+pub(super) fn diverged(links: &[Link]) -> Option<String> {
+    let clause =
+        |link: &Link| format!("{} has stopped, because its source went back in time", link.name);
+    let clauses: Vec<_> = links.iter().filter(|link| link.diverged).map(clause).collect();
     (!clauses.is_empty()).then(|| format!("Link {}.", clauses.join("; link ")))
 }
 

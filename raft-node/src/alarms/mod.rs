@@ -199,6 +199,7 @@ impl Monitor {
             damage: (self.sources.damage)(),
             skipping_links: links::skipped(&links),
             partial_links: links::partial(&links),
+            diverged_links: links::diverged(&links),
             link_trouble: self.unproven.lock().alarm(&links, me, runtime::now()),
         };
         alarms.update(now_ms, facts.evaluate());

@@ -68,6 +68,8 @@ pub struct Facts {
     pub link_trouble: Option<String>,
     /// Which links copy only a part of a topic.
     pub partial_links: Option<String>,
+    /// Which links have a source that went back in time.
+    pub diverged_links: Option<String>,
     /// Which links have just skipped records.
     pub skipping_links: Option<String>,
     /// The alarms about damaged data.
@@ -187,6 +189,7 @@ impl Facts {
         found.extend(self.link_trouble.clone().map(|text| (here(AlarmKind::LinkBehind), text)));
         found.extend(self.skipping_links.clone().map(|text| (here(AlarmKind::LinkSkipped), text)));
         found.extend(self.partial_links.clone().map(|text| (here(AlarmKind::LinkPartial), text)));
+        found.extend(self.diverged_links.clone().map(|text| (here(AlarmKind::LinkDiverged), text)));
         found.extend(archives::alarms(&self.archives).map(|(kind, text)| (here(kind), text)));
         found
     }
@@ -296,6 +299,7 @@ mod tests {
             (Facts { link_trouble: Some("why".into()), ..Facts::default() }, &["link_behind"]),
             (Facts { skipping_links: Some("why".into()), ..Facts::default() }, &["link_skipped"]),
             (Facts { partial_links: Some("why".into()), ..Facts::default() }, &["link_partial"]),
+            (Facts { diverged_links: Some("why".into()), ..Facts::default() }, &["link_diverged"]),
             (
                 Facts {
                     archives: vec![Archive { gaps: 1, ..Archive::default() }],

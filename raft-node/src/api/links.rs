@@ -15,7 +15,7 @@ use quorate_state_machine::{
     limits::{MAX_GROUPS, MAX_LINK_PATTERNS, MAX_PAGE},
     mirror::{Link, LinkKey, LinkLimits, LinkName, Moment, Notice, Role},
     store::ReadView,
-    types::{GroupId, LogIndex, LogName, Term, TimestampMs, WriterEpoch},
+    types::{GroupId, LogIndex, LogName, Offset, Term, TimestampMs, WriterEpoch},
 };
 
 use super::{
@@ -158,6 +158,8 @@ fn status(
         runner,
         contact: context.contacts.of(group, view, link)?,
         notice: notice.into(),
+        diverged: view.has_diverged(link)?,
+        awaits_copy: view.awaited_copy(&link.key)?.is_some_and(|due| due <= wall),
         skipped_ago_ms: view.last_skip(&link.key)?.map(|moment| view.age_at(moment, wall)),
         partial_topics: partial_topics(group, view, link)?,
     })
@@ -182,7 +184,16 @@ pub fn statuses(context: &Context) -> Result<Vec<LinkStatus>, ApiError> {
     Ok(all)
 }
 
-fn link_change(context: &Context, change: Option<Change>) -> Result<LinkChange, ApiError> {
+fn peer(context: &Context, id: &[u8]) -> Result<[u8; 16], ApiError> {
+    let peer = <[u8; 16]>::try_from(id).ok().filter(|peer| *peer != context.cluster);
+    peer.ok_or_else(|| ApiError::invalid("a link needs the id of another cluster"))
+}
+
+fn link_change(
+    context: &Context,
+    group: GroupId,
+    change: Option<Change>,
+) -> Result<LinkChange, ApiError> {
     let limits = |wire: wire::LinkLimits| LinkLimits {
         max_loss_ms: wire.max_loss_ms,
         max_age_ms: wire.max_age_ms,
@@ -192,10 +203,7 @@ fn link_change(context: &Context, change: Option<Change>) -> Result<LinkChange, 
             .ok_or_else(|| ApiError::invalid("the request has no change that this release knows"))?
         {
             Change::Create(create) => {
-                let peer = <[u8; 16]>::try_from(&create.peer_cluster_id[..]).ok();
-                let peer = peer.filter(|peer| *peer != context.cluster);
-                let peer = peer
-                    .ok_or_else(|| ApiError::invalid("a link needs the id of another cluster"))?;
+                let peer = peer(context, &create.peer_cluster_id)?;
                 let role = match create.role() {
                     LinkRole::Source => Role::Source,
                     LinkRole::Copy => Role::Copy,
@@ -225,6 +233,21 @@ fn link_change(context: &Context, change: Option<Change>) -> Result<LinkChange, 
             }),
             Change::Delete(_) => LinkChange::Delete,
             Change::Extend(_) => LinkChange::Extend,
+            Change::Diverged(run) => LinkChange::Diverge { run },
+            Change::Follow(new) => {
+                LinkChange::Follow { peer: peer(context, &new.peer_cluster_id)?, term: new.term }
+            }
+            Change::LowerFork(fork) => {
+                let view = context.replicas.get(group)?.group().view()?;
+                // Apply refuses the number 0, which no log has.
+                let log = view.log(&LogName::new(&fork.log)?)?.map(|log| log.incarnation);
+                LinkChange::LowerFork {
+                    log: log.unwrap_or_default(),
+                    end: Offset(fork.next_offset),
+                }
+            }
+            Change::Retire(_) => LinkChange::Retire,
+            Change::Revive(id) => LinkChange::Revive { peer: peer(context, &id)? },
         },
     )
 }
@@ -236,7 +259,7 @@ pub(super) async fn change(
     deadline: Deadline,
 ) -> Result<wire::ChangeLinkResponse, ApiError> {
     let (id, key) = (group(context, request.group)?, key(request.link.as_ref())?);
-    let change = link_change(context, request.change)?;
+    let change = link_change(context, id, request.change)?;
     levels::needs(context, id, FormatLevel::MIRRORS, "a mirror").await?;
     let replica = context.replicas.get(id)?;
     check_splits(context, &replica.group().view()?, request.link.as_ref())?;
@@ -261,8 +284,15 @@ pub(super) async fn change(
         error.0.set_effect(Effect::Applied);
         return Err(error);
     }
+    let started = link.as_deref().filter(|_| change == LinkChange::StartRun);
+    let follows_forks = started.is_some() && view.level() >= FormatLevel::SAFEGUARDS;
+    let points = started.map(|link| view.source_history(link)).transpose()?.unwrap_or_default();
+    let history = points
+        .into_iter()
+        .map(|(lane, point)| super::copy::past::point_to_wire(lane, point))
+        .collect();
     let link = link.map(|link| status(context, id, &view, &link)).transpose()?;
-    Ok(wire::ChangeLinkResponse { link, log_index: outcome.at.index.0 })
+    Ok(wire::ChangeLinkResponse { link, log_index: outcome.at.index.0, follows_forks, history })
 }
 
 pub(super) async fn list(
@@ -403,7 +433,10 @@ fn replicate<'a>(link: Option<&'a wire::LinkKey>, needs: &mut Vec<Need<'a>>) {
 impl Needs for wire::ChangeLinkRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         replicate(self.link.as_ref(), needs);
-        if matches!(self.change, Some(Change::Create(_) | Change::Delete(_))) {
+        if matches!(
+            self.change,
+            Some(Change::Create(_) | Change::Delete(_) | Change::Follow(_) | Change::Retire(_))
+        ) {
             needs.push((Action::Operate, None));
         }
     }

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use quorate_proto::v1::{
-    CreateLogRequest, CreateLogResponse, DeleteLogRequest, DeleteLogResponse, DescribeLogRequest,
-    DescribeLogResponse, EndProducerRequest, EndProducerResponse, FenceRequest, FenceResponse,
-    ListLogsRequest, ListLogsResponse, LogInfo, SetReadLevelRequest, SetReadLevelResponse,
-    TrimLogRequest, TrimLogResponse, log_service_client::LogServiceClient,
+    Ancestor, CreateLogRequest, CreateLogResponse, DeleteLogRequest, DeleteLogResponse,
+    DescribeLogRequest, DescribeLogResponse, EndProducerRequest, EndProducerResponse, FenceRequest,
+    FenceResponse, ListLogsRequest, ListLogsResponse, LogInfo, SetReadLevelRequest,
+    SetReadLevelResponse, TrimLogRequest, TrimLogResponse, log_service_client::LogServiceClient,
 };
 use quorate_state_machine::{
     command::{CreateLog, DeleteLog, EndProducer, Fence, SetReadLevel, TrimLog},
     level::FormatLevel,
-    limits,
+    limits, lineage,
     outcome::LogDescription,
     read::LogRange,
     types::{GroupId, Incarnation, LogName, Offset, WriterEpoch},
@@ -55,6 +55,15 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         local_incarnation: log.mirroring.shown.map_or(0, |_| log.incarnation.0),
         table: log.table.as_deref().map(tables::info),
         attributes: attributes::to_wire(log),
+        lineage: log.lineage.iter().map(ancestor).collect(),
+    }
+}
+
+fn ancestor(of: &lineage::Ancestor) -> Ancestor {
+    Ancestor {
+        incarnation: of.incarnation.0,
+        next_offset: of.next_offset.0,
+        fork_number: of.fork_number,
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! Tails, and reads near the end of a log, get the bytes that came with the Raft entry. So however
 //! many clients follow a log, its batches are not read from RocksDB again. The cache contains only
-//! applied batches, which never change, so a cached batch is valid for every view that includes its
-//! offset. If something is *not* in the cache, the caller must use a view, which also knows older
-//! batches, trims and deletions.
+//! applied batches, which change only with the incarnation that clients see. So a cached batch is valid
+//! for every view that has that incarnation and includes its offset. If something is *not* in the
+//! cache, the caller must use a view, which also knows older batches, trims and deletions.
 //!
 //! The cache also keeps the logs' rows, the applied point and the term ([`CachedLog`]), so that a
 //! read of recent records needs no storage.
@@ -15,6 +15,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     mem::size_of,
+    ops::Range,
     sync::Arc,
 };
 
@@ -42,6 +43,14 @@ pub struct Head {
     pub at: LogPoint,
     /// Changes after anything but an append. The tail must use a view then.
     pub changes: u64,
+}
+
+impl Head {
+    /// A mirror's copy may have been cut.
+    fn forget_end(&mut self) {
+        self.next = Offset(0);
+        self.changes += 1;
+    }
 }
 
 /// A Raft entry with cached batches. They are evicted together, since they share its memory.
@@ -188,6 +197,9 @@ impl TailCache {
                     Accepted::LinkChanged(_, renamed, _) => {
                         renamed.iter().for_each(|log| inner.changed(*log))
                     }
+                    Accepted::Mirrored(done) => {
+                        done.reshaped.iter().for_each(|log| inner.reshaped(*log))
+                    }
                     Accepted::Split(share) => divided |= share.phase == Phase::Divided,
                     Accepted::Trimmed(log, _) | Accepted::Compacted(log, _) => inner.changed(*log),
                     Accepted::Retained { incarnation, .. } => inner.changed(*incarnation),
@@ -233,8 +245,12 @@ impl TailCache {
         inner.journals.reset();
         inner.entries.clear();
         inner.bytes = 0;
-        inner.forget_rows();
-        inner.logs.values_mut().for_each(|log| log.batches.clear());
+        inner.names.clear();
+        for log in inner.logs.values_mut() {
+            log.row = None;
+            log.batches.clear();
+            log.head.iter().for_each(|head| head.send_modify(Head::forget_end));
+        }
         inner.logs.retain(|_, log| log.head.is_some());
     }
 
@@ -264,23 +280,22 @@ impl TailCache {
         to: Offset,
         max_bytes: usize,
     ) -> Option<Vec<StoredBatch>> {
+        self.read().logs.get(&incarnation)?.batches(from, to, max_bytes)
+    }
+
+    /// The same, unless clients see another incarnation than `shown`. A mirror's copy may have been
+    /// cut between the caller's view and this call.
+    #[must_use]
+    pub fn batches_shown_as(
+        &self,
+        incarnation: Incarnation,
+        shown: Incarnation,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Option<Vec<StoredBatch>> {
         let inner = self.read();
-        let kept = &inner.logs.get(&incarnation)?.batches;
-        if kept.front()?.first_offset > from {
-            return None;
-        }
-        let first = position(kept, from);
-        let mut bytes = 0;
-        let found: Vec<StoredBatch> = kept
-            .range(first..)
-            .take_while(|batch| {
-                let fits = bytes == 0 || bytes + batch.bytes.len() <= max_bytes;
-                bytes += batch.bytes.len();
-                fits && batch.first_offset < to
-            })
-            .cloned()
-            .collect();
-        (!found.is_empty()).then_some(found)
+        let is_same = |log: &&Log| log.row.as_ref().is_some_and(|row| row.shown() == shown);
+        inner.logs.get(&incarnation).filter(is_same)?.batches(offsets.start, offsets.end, max_bytes)
     }
 
     /// Follows a log from now on. The head lacks earlier entries, so the caller must use a view
@@ -307,6 +322,27 @@ impl TailCache {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.read().bytes
+    }
+}
+
+impl Log {
+    fn batches(&self, from: Offset, to: Offset, max_bytes: usize) -> Option<Vec<StoredBatch>> {
+        let kept = &self.batches;
+        if kept.front()?.first_offset > from {
+            return None;
+        }
+        let first = position(kept, from);
+        let mut bytes = 0;
+        let found: Vec<StoredBatch> = kept
+            .range(first..)
+            .take_while(|batch| {
+                let fits = bytes == 0 || bytes + batch.bytes.len() <= max_bytes;
+                bytes += batch.bytes.len();
+                fits && batch.first_offset < to
+            })
+            .cloned()
+            .collect();
+        (!found.is_empty()).then_some(found)
     }
 }
 
@@ -380,6 +416,13 @@ impl Inner {
         if let Some(head) = self.logs.get(&incarnation).and_then(|log| log.head.as_ref()) {
             head.send_modify(|head| head.changes += 1);
         }
+    }
+
+    fn reshaped(&mut self, incarnation: Incarnation) {
+        if let Some(head) = self.logs.get(&incarnation).and_then(|log| log.head.as_ref()) {
+            head.send_modify(Head::forget_end);
+        }
+        self.forget(incarnation);
     }
 
     fn forget(&mut self, incarnation: Incarnation) {

@@ -383,6 +383,7 @@ mod tests {
             mirroring: Default::default(),
             table: None,
             attributes_version: 0,
+            lineage: Default::default(),
             attributes: None,
         };
         let cached = CachedLog { applied: at(3, 20), log, term: Some((LogIndex(10), Term(3))) };

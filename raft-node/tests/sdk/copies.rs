@@ -37,6 +37,7 @@ impl Replica {
                 fingerprint: log.state.fingerprint,
                 start_offset: info.start_offset,
                 lacks_rows: Default::default(),
+                ..Default::default()
             }
         });
         let open = Open { patterns: vec![pattern.to_owned()], ..Open::default() };

@@ -54,7 +54,7 @@ pub(crate) struct Packer {
 pub(crate) fn known_log(info: &LogInfo) -> KnownLog {
     let LogInfo { incarnation, next_offset, start_offset, .. } = *info;
     let (name, lacks_rows) = (info.name.clone(), info.table.is_some_and(|table| table.incomplete));
-    KnownLog { name, incarnation, next_offset, start_offset, fingerprint: 0, lacks_rows }
+    KnownLog { name, incarnation, next_offset, start_offset, lacks_rows, ..KnownLog::default() }
 }
 
 /// What the target has after the rows and batches of an update, which may not be all of its cut. `None`: a deletion.

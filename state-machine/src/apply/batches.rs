@@ -1,6 +1,9 @@
-//! The batches of a log during apply: adding one, finding one, and removing the oldest.
+//! The batches of a log during apply: adding one, finding one, and removing those at either end.
 
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::{
+    ControlFlow::{self, Break, Continue},
+    Range,
+};
 
 use bytes::Bytes;
 
@@ -39,8 +42,34 @@ impl<V: View> Session<'_, V> {
         self.appended.entry(key.incarnation).or_default().push(key);
     }
 
+    fn valid_in_view(&mut self, log: &LogMeta) -> &mut Range<Offset> {
+        self.reshaped.entry(log.incarnation).or_insert(log.start_offset..Offset(u64::MAX))
+    }
+
+    /// Adds a batch before the first one. The caller then lowers the log's start.
+    pub(crate) fn put_earlier_batch(&mut self, log: &LogMeta, key: BatchKey, stored: &[u8]) {
+        let valid = self.valid_in_view(log);
+        valid.start = valid.start.max(log.start_offset);
+        // A store leaves slices of an entry in its segment, and indexes them in ascending order.
+        self.writes.put(key.key(), Bytes::copy_from_slice(stored));
+        let own = self.appended.entry(log.incarnation).or_default();
+        let trimmed = own.partition_point(|key| key.last_offset < log.start_offset);
+        own.drain(..trimmed);
+        own.insert(0, key);
+    }
+
+    /// Deletes the batch that holds `offset`, and all later ones. The caller updates the log.
+    pub(crate) fn remove_batches_from(&mut self, log: &LogMeta, offset: Offset) {
+        let of = log.incarnation;
+        let valid = self.valid_in_view(log);
+        valid.end = valid.end.min(offset);
+        self.appended.entry(of).or_default().retain(|key| key.last_offset < offset);
+        self.writes
+            .delete_range(keys::batches_from(of, offset), keys::after_incarnation(BATCH, of));
+    }
+
     /// The batches that this session has appended, from the one that holds `offset` on. They come after all that the
-    /// view shows.
+    /// view shows, unless the log was reshaped.
     fn appended_from(&self, log: &LogMeta, offset: Offset) -> &[BatchKey] {
         let appended = self.appended.get(&log.incarnation).map_or(&[][..], Vec::as_slice);
         &appended[appended.partition_point(|key| key.last_offset < offset)..]
@@ -52,6 +81,15 @@ impl<V: View> Session<'_, V> {
         log: &LogMeta,
         mut visit: impl FnMut(BatchKey) -> ControlFlow<()>,
     ) -> Result<(), ViewError> {
+        if self.reshaped.contains_key(&log.incarnation) {
+            let mut next = log.start_offset;
+            while let Some(batch) = self.batch_at(log, next)?
+                && visit(batch).is_continue()
+            {
+                next = Offset(batch.last_offset.0.saturating_add(1));
+            }
+            return Ok(());
+        }
         let mut flow = Ok(Continue(()));
         self.view.front(&keys::batches_from(log.incarnation, log.start_offset), &mut |key| {
             flow = BatchKey::parse(key).map(&mut visit);
@@ -71,13 +109,14 @@ impl<V: View> Session<'_, V> {
         offset: Offset,
     ) -> Result<Option<BatchKey>, ViewError> {
         let of = log.incarnation;
-        let (from, to) = (keys::batches_from(of, offset), keys::after_incarnation(BATCH, of));
-        match self.view.first_key(&from, &to)? {
-            Some(key) => {
-                BatchKey::parse(&key).map(Some).map_err(ViewError::damaged("a batch's key"))
-            }
-            None => Ok(self.appended_from(log, offset).first().copied()),
-        }
+        let valid = self.reshaped.get(&of);
+        let from = keys::batches_from(of, valid.map_or(offset, |valid| valid.start.max(offset)));
+        let stored = self.view.first_key(&from, &keys::after_incarnation(BATCH, of))?;
+        let stored = stored.as_deref().map(BatchKey::parse).transpose();
+        let stored = stored.map_err(ViewError::damaged("a batch's key"))?;
+        let stored = stored.filter(|key| valid.is_none_or(|valid| key.last_offset < valid.end));
+        let own = self.appended_from(log, offset).first().copied();
+        Ok(stored.into_iter().chain(own).min_by_key(|key| key.last_offset))
     }
 
     /// The batch that holds `offset`, which is in the log.

@@ -1,7 +1,10 @@
 //! The state as the next entry of a batch must see it: the view, overlaid with the changes of the
 //! batch so far. Rows of logs and producers are kept decoded; each is read once and written once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use bytes::Bytes;
 
@@ -10,7 +13,7 @@ use crate::{
     access::{AccessMeta, Principal, PrincipalName},
     clock::Tenure,
     codec::owned,
-    digest,
+    digest, history,
     keys::{self, BATCH, BatchKey, CHUNK, CURSOR, EXPIRY, HOLD, Key, PRODUCER},
     level::FormatLevel,
     limits::{DIGEST_MARKS, MAX_MARKED_LOGS},
@@ -18,7 +21,7 @@ use crate::{
     planted,
     producers::Head,
     table::{compaction::schedule, expiry},
-    types::{Incarnation, LogIndex, LogName, LogPoint, ProducerId, Term, TimestampMs},
+    types::{Incarnation, LogIndex, LogName, LogPoint, Offset, ProducerId, Term, TimestampMs},
     values::{DigestMark, GroupMeta, LogMeta, MarkedLog},
     view::{View, ViewError, Writes},
 };
@@ -47,6 +50,8 @@ pub(crate) struct Session<'v, V> {
     pub(crate) cleared_tables: BTreeSet<Incarnation>,
     /// Batches appended by this session, in order.
     pub(crate) appended: BTreeMap<Incarnation, Vec<BatchKey>>,
+    /// For copies that this session has cut or refilled: the view's batches count only in this range.
+    pub(super) reshaped: BTreeMap<Incarnation, Range<Offset>>,
     /// Batches and deleted ranges, in order. [`Self::finish`] adds the cached rows.
     pub(crate) writes: Writes,
     /// What the digest of the current entry is made of.
@@ -77,6 +82,7 @@ impl<'v, V: View> Session<'v, V> {
             rows: BTreeMap::new(),
             cleared_tables: BTreeSet::new(),
             appended: BTreeMap::new(),
+            reshaped: BTreeMap::new(),
             writes: Writes::default(),
             folded: Vec::new(),
             changes: 0,
@@ -112,6 +118,9 @@ impl<'v, V: View> Session<'v, V> {
             let elected = self.group.clock.term() != term;
             let before = self.group.clock.now();
             let step = self.group.clock.follow(term, timestamp, tenure);
+            if elected && self.group.clock.term() == term && self.has(FormatLevel::SAFEGUARDS) {
+                history::mark_term(self, timestamp);
+            }
             if self.has(FormatLevel::LOSSES) {
                 self.group.gains.note(before, self.group.clock.now(), step.gained_tenths);
             }
@@ -441,8 +450,16 @@ fn assert_follows(before: &LogMeta, after: &LogMeta) {
         before.table.is_some() == after.table.is_some() || !is_fixed(before) && !is_fixed(after),
         "only a cleanup policy changes whether a log is a table"
     );
+    let is_copy = after.mirroring.copy.is_some();
+    // A copy that follows a fork may be cut, and clients see another log from then on.
+    if is_copy && before.shown() != after.shown() {
+        return;
+    }
     assert!(before.next_offset <= after.next_offset, "an offset is never reused");
-    assert!(before.start_offset <= after.start_offset, "a trimmed record never returns");
+    assert!(
+        before.start_offset <= after.start_offset || is_copy,
+        "a trimmed record never returns, except from a copy's source"
+    );
     assert!(before.copying.is_some() || after.copying.is_none(), "a finished copy stays finished");
     assert!(
         before.writer_epoch <= after.writer_epoch || after.mirroring.copy.is_some(),

@@ -108,8 +108,8 @@ fn check<'a, V: View, T>(
         (None, Some(begin)) => LogMeta {
             start_offset: begin.start,
             next_offset: begin.start,
-            // This incarnation never had earlier records, so no archive lacks them.
-            trimmed_on_request: begin.start,
+            // A log that continues no other never had earlier records, so no archive lacks them.
+            trimmed_on_request: begin.trimmed_on_request.unwrap_or(begin.start).min(begin.start),
             read_level: begin.read_level,
             owner: owner.or(begin.owner.as_ref()).cloned(),
             copying: Some(begin.label.clone()),
@@ -270,5 +270,6 @@ fn open<V: View>(
     session.group.epoch_floor = floor;
     log.writer_epoch = finish.fenced.then_some(WriterEpoch(floor.saturating_add(1)));
     log.copying = None;
+    log.lineage = finish.lineage.until(log.next_offset).dated(session.now());
     retention::apply::apply_to(session, name, log, finish.retention)
 }

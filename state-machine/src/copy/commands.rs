@@ -8,12 +8,14 @@ use crate::{
     apply::{Applied, Context, Session},
     attributes::Versioned,
     codec::{
-        Input, Malformed, Output, list, put_read_level, put_sized, put_text, put_varint, sized,
+        Input, Malformed, Output, list, put_option, put_read_level, put_sized, put_text,
+        put_varint, sized,
     },
     command::{Kinds, Replicated, answer},
     cursor::{Cursor, CursorName},
     entry::PartHeader,
     level::FormatLevel,
+    lineage::Lineage,
     outcome::Appended,
     producers::Counting,
     retention::Retention,
@@ -31,6 +33,7 @@ const COPY_TABLES: u8 = 35;
 /// [`COPY_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
 const COPY_KAFKA: u8 = 41;
 /// [`COPY_KAFKA`], with the additional limits after each table. Its records may have their own.
+/// The lineages follow the last log, if there are any.
 const COPY_EXPIRING: u8 = 55;
 
 /// Builds that know only the command's kind can't decode such a form, so no build may.
@@ -72,6 +75,8 @@ pub struct BeginCopy {
     /// `None` for an ordinary log.
     pub table: Option<Limits>,
     pub attributes: Option<Versioned>,
+    /// `None`: its start.
+    pub trimmed_on_request: Option<Offset>,
 }
 
 /// Makes the copy an ordinary log.
@@ -85,16 +90,18 @@ pub struct FinishCopy {
     /// Above all claims that the original is known to have granted.
     pub next_claim: u64,
     pub retention: Option<Retention>,
+    /// It ends with the original.
+    pub lineage: Lineage,
 }
 
 /// A batch with what apply decided about its original.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopiedBatch {
-    pub(super) first_offset: Offset,
-    pub(super) timestamp: TimestampMs,
-    pub(super) header: PartHeader,
+    pub(crate) first_offset: Offset,
+    pub(crate) timestamp: TimestampMs,
+    pub(crate) header: PartHeader,
     /// Header and batch: the value to store.
-    pub(super) stored: Bytes,
+    pub(crate) stored: Bytes,
 }
 
 impl CopiedBatch {
@@ -129,7 +136,7 @@ impl CopiedBatch {
     }
 
     /// Bytes of the serialized batch.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         (self.stored.len() - self.header.encoded_len()) as u64
     }
 
@@ -140,7 +147,7 @@ impl CopiedBatch {
     }
 
     /// One past its last record.
-    pub(super) fn next_offset(&self) -> Offset {
+    pub(crate) fn next_offset(&self) -> Offset {
         Offset(self.first_offset.0.saturating_add(self.header.count.into()))
     }
 
@@ -214,7 +221,16 @@ impl BeginCopy {
         let read_level = input.read_level()?;
         let owner = Some(input.text()?).filter(|name| !name.is_empty()).map(PrincipalName::new);
         let owner = owner.transpose().map_err(|_| Malformed("no valid name of a principal"))?;
-        Ok(Self { label, start, created, read_level, owner, table: None, attributes: None })
+        Ok(Self {
+            label,
+            start,
+            created,
+            read_level,
+            owner,
+            table: None,
+            attributes: None,
+            trimmed_on_request: None,
+        })
     }
 }
 
@@ -229,7 +245,14 @@ impl FinishCopy {
         let (next, epoch_floor, next_claim) = (input.varint()?, input.varint()?, input.varint()?);
         let fenced = input.flag()?;
         let (next, epoch_floor) = (Offset(next), WriterEpoch(epoch_floor));
-        Ok(Self { next, epoch_floor, fenced, next_claim, retention: read_retention(input)? })
+        Ok(Self {
+            next,
+            epoch_floor,
+            fenced,
+            next_claim,
+            retention: read_retention(input)?,
+            lineage: Lineage::default(),
+        })
     }
 }
 
@@ -242,9 +265,36 @@ impl LogCopy {
         self.begin.as_ref()?.attributes.as_ref()
     }
 
+    /// Whether it says anything about the original's history.
+    fn has_lineage(&self) -> bool {
+        self.begin.as_ref().is_some_and(|begin| begin.trimmed_on_request.is_some())
+            || self.finish.as_ref().is_some_and(|finish| !finish.lineage.is_empty())
+    }
+
+    fn encode_lineage(&self, out: &mut impl Output) {
+        if let Some(begin) = &self.begin {
+            put_option(out, begin.trimmed_on_request.map(|offset| offset.0));
+        }
+        if let Some(finish) = &self.finish {
+            finish.lineage.encode(out);
+        }
+    }
+
+    fn read_lineage(&mut self, input: &mut Input<'_>) -> Result<(), Malformed> {
+        if let Some(begin) = &mut self.begin {
+            begin.trimmed_on_request = input.option()?.map(Offset);
+        }
+        if let Some(finish) = &mut self.finish {
+            finish.lineage = Lineage::read(input)?;
+        }
+        Ok(())
+    }
+
     /// The lowest level that has all of its forms.
     fn level(&self) -> FormatLevel {
-        let own = if self.attributes().is_some() || has_commit(&self.cursors) {
+        let own = if self.has_lineage() {
+            FormatLevel::SAFEGUARDS
+        } else if self.attributes().is_some() || has_commit(&self.cursors) {
             FormatLevel::KAFKA
         } else {
             FormatLevel::COPIES
@@ -324,6 +374,9 @@ impl Replicated for CopyLogs {
         });
         put_varint(out, self.logs.len() as u64);
         self.logs.iter().for_each(|log| log.encode(level, out));
+        if self.logs.iter().any(LogCopy::has_lineage) {
+            self.logs.iter().for_each(|log| log.encode_lineage(out));
+        }
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -334,7 +387,10 @@ impl Replicated for CopyLogs {
     }
 
     fn decode_in(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let logs = list(input, |input| LogCopy::decode(entry, kind, input))?;
+        let mut logs = list(input, |input| LogCopy::decode(entry, kind, input))?;
+        if kind == COPY_EXPIRING && !input.0.is_empty() {
+            logs.iter_mut().try_for_each(|log| log.read_lineage(input))?;
+        }
         if logs.is_empty() { Err(Malformed("a copy of no logs")) } else { Ok(Self { logs }) }
     }
 

@@ -16,7 +16,7 @@ use crate::{
     limits::{MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
     logs,
     outcome::Refused,
-    types::Incarnation,
+    types::{Incarnation, Offset},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -108,6 +108,30 @@ pub(crate) fn leap_claims<V: View>(
     let mut summary = apply::summary(session, of)?;
     summary.first_claim = summary.first_claim.saturating_add(LEAP);
     session.set_row(keys::cursor(CURSOR, of, ""), Some(summary.encode().into()));
+    Ok(())
+}
+
+/// Moves the cursors of a log that was cut back to its end. Their workers lose their claims, because
+/// they may have records that are gone.
+pub(crate) fn rewind<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    end: Offset,
+) -> Result<(), ViewError> {
+    for (name, row) in rows(session, CURSOR, of)? {
+        let old = Cursor::decode(&row).map_err(ViewError::damaged("the row of a cursor"))?;
+        let mut copy = old.copy();
+        let below = copy.delivered.partition_point(|span| span.to < end);
+        copy.delivered.truncate(if copy.position < end { below + 1 } else { 0 });
+        copy.delivered.iter_mut().for_each(|span| span.to = span.to.min(end));
+        copy.committed = copy.committed.map(|offset| offset.min(end));
+        if copy.position >= end {
+            copy.position = end;
+            copy.deliveries = 0;
+        }
+        let new = Cursor::from_copy(copy).map_err(ViewError::damaged("the row of a cursor"))?;
+        apply::store(session, of, &name, Some(&new));
+    }
     Ok(())
 }
 

@@ -25,9 +25,11 @@ fn event(before: Option<&Link>, after: Option<&Link>) -> Option<&'static str> {
     let Some(after) = after else { return Some("deleted") };
     if before.term != after.term {
         return Some(match after.role {
+            _ if before.peer != after.peer => "redirected",
             Role::Copy => "sealed",
             Role::Source if after.term == ENDING_TERM => "copies_kept",
             Role::Source if after.forced => "promoted",
+            Role::Source if before.role == Role::Source => "redirected",
             Role::Source => "switched",
         });
     }

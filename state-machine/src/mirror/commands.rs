@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::{
-    Handover, Link, LinkKey, LinkLimits, LinkName, Moment, Notice, Role, audit, contact, link,
-    notes,
+    Handover, Link, LinkKey, LinkLimits, LinkName, Moment, Notice, Reshape, Role, audit, contact,
+    link, notes,
 };
 use crate::{
     access::{Action, Permission, PrincipalName},
@@ -17,8 +17,10 @@ use crate::{
         read_retention,
     },
     cursor::{Cursor, CursorName},
+    history::HistoryPoint,
     level::FormatLevel,
     limits::{MAX_COPIED_NUMBER, MAX_LANES, MAX_MIRRORED_LOGS},
+    lineage::Lineage,
     outcome::{Appended, Mirrored},
     retention::Retention,
     table::{Limits, Rows},
@@ -35,7 +37,8 @@ const MIRROR_TABLES: u8 = 36;
 /// [`MIRROR_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
 const MIRROR_KAFKA: u8 = 43;
 /// [`MIRROR_KAFKA`], with the additional limits after each table. Its records may have their own.
-/// Each source ends with its [`Handover`].
+/// Each source ends with its [`Handover`] and its lineage, each log with its [`Reshape`], and the
+/// command with its point in the source's history.
 const MIRROR_EXPIRING: u8 = 56;
 
 /// Changes the group's part of a link. Each change may be repeated.
@@ -82,14 +85,42 @@ pub enum LinkChange {
     Extend,
     /// Tells a copy about the other site.
     Notify(Notice),
+    /// The runner with this number has found that the source went back in time.
+    Diverge {
+        run: u64,
+    },
+    /// Keeps the role, with this peer and in a higher term.
+    Follow {
+        peer: [u8; 16],
+        term: u64,
+    },
+    /// The promoted log that is stored under this number agrees with the old site only below `end`.
+    LowerFork {
+        log: Incarnation,
+        end: Offset,
+    },
+    /// Deletes a link whose old site has not rejoined, and remembers it.
+    Retire,
+    /// Brings back the retired link to this peer.
+    Revive {
+        peer: [u8; 16],
+    },
 }
 
 impl ChangeLink {
     /// Whether it needs [`FormatLevel::SAFEGUARDS`].
     #[must_use]
     pub fn concerns_topics(&self) -> bool {
-        matches!(self.change, LinkChange::Extend | LinkChange::Notify(_))
-            || self.key.topics().next().is_some()
+        matches!(
+            self.change,
+            LinkChange::Extend
+                | LinkChange::Notify(_)
+                | LinkChange::Diverge { .. }
+                | LinkChange::Follow { .. }
+                | LinkChange::LowerFork { .. }
+                | LinkChange::Retire
+                | LinkChange::Revive { .. }
+        ) || self.key.topics().next().is_some()
     }
 }
 
@@ -118,10 +149,18 @@ impl Replicated for ChangeLink {
             LinkChange::Confirm { index, at } => (7, &[index.0, at.clock.0, at.led_ms]),
             LinkChange::Delete => (8, &[]),
             LinkChange::Extend => (9, &[]),
+            LinkChange::Diverge { run } => (20, &[run]),
+            LinkChange::Follow { term, .. } => (21, &[term]),
+            LinkChange::LowerFork { log, end } => (22, &[log.0, end.0]),
+            LinkChange::Retire => (23, &[]),
+            LinkChange::Revive { .. } => (24, &[]),
             LinkChange::Notify(notice) => (30, &[notice as u64]),
         };
         out.push(kind);
         numbers.iter().for_each(|number| put_varint(out, *number));
+        if let LinkChange::Follow { peer, .. } | LinkChange::Revive { peer } = self.change {
+            out.extend_from_slice(&peer);
+        }
         if let LinkChange::Create { peer, role, limits } = self.change {
             out.extend_from_slice(&peer);
             role.encode(out);
@@ -152,6 +191,16 @@ impl Replicated for ChangeLink {
             },
             8 => LinkChange::Delete,
             9 if kind == CHANGE_LINK_TOPICS => LinkChange::Extend,
+            20 if kind == CHANGE_LINK_TOPICS => LinkChange::Diverge { run: input.varint()? },
+            21 if kind == CHANGE_LINK_TOPICS => {
+                LinkChange::Follow { term: number(input)?, peer: input.array()? }
+            }
+            22 if kind == CHANGE_LINK_TOPICS => LinkChange::LowerFork {
+                log: Incarnation(input.varint()?),
+                end: Offset(input.varint()?),
+            },
+            23 if kind == CHANGE_LINK_TOPICS => LinkChange::Retire,
+            24 if kind == CHANGE_LINK_TOPICS => LinkChange::Revive { peer: input.array()? },
             30 if kind == CHANGE_LINK_TOPICS => {
                 LinkChange::Notify(Notice::with_number(input.varint()?)?)
             }
@@ -163,7 +212,13 @@ impl Replicated for ChangeLink {
     fn permission(&self) -> Permission<'_> {
         let logs = self.key.patterns.iter().map(|pattern| (Action::Replicate, Some(&**pattern)));
         // A group has few links, so they are the operator's to hand out.
-        let counted = matches!(self.change, LinkChange::Create { .. } | LinkChange::Delete);
+        let counted = matches!(
+            self.change,
+            LinkChange::Create { .. }
+                | LinkChange::Delete
+                | LinkChange::Follow { .. }
+                | LinkChange::Retire
+        );
         Permission::all(logs.chain(counted.then_some((Action::Operate, None))))
     }
 
@@ -177,6 +232,7 @@ impl Replicated for ChangeLink {
             if let Some(link) = after {
                 contact::follow(session, context, self.change, before.as_ref(), link)?;
                 notes::follow(session, self.change, before.as_ref(), link);
+                super::recovery::follow(session, context, self.change, before.as_ref(), link)?;
             }
             audited = audit::record(session, context, before.as_ref(), after.as_deref())?;
         }
@@ -197,6 +253,8 @@ pub struct MirrorLogs {
     pub epoch_floor: WriterEpoch,
     /// At least one, and at most one for each log.
     pub logs: Vec<LogUpdate>,
+    /// Where the lane's group of the source was at this cut.
+    pub history: Option<HistoryPoint>,
 }
 
 /// The steps for one copy, in the order of the fields.
@@ -216,6 +274,7 @@ pub struct LogUpdate {
     pub cursors: Vec<(CursorName, Cursor)>,
     pub deleted_cursors: Vec<CursorName>,
     pub partial: bool,
+    pub reshape: Reshape,
 }
 
 /// What a copy takes over from its source's row.
@@ -237,6 +296,9 @@ pub struct SourceLog {
     pub table: Option<Limits>,
     pub attributes: Option<Versioned>,
     pub handover: Handover,
+    pub lineage: Lineage,
+    /// It is a copy too.
+    pub relayed: bool,
 }
 
 impl SourceLog {
@@ -271,6 +333,8 @@ impl SourceLog {
             table: None,
             attributes: None,
             handover: Handover::default(),
+            lineage: Lineage::default(),
+            relayed: false,
         })
     }
 }
@@ -286,7 +350,10 @@ impl LogUpdate {
 
     /// The lowest level that has all of its forms.
     fn level(&self) -> FormatLevel {
-        if self.source.as_ref().is_some_and(|source| source.handover != Handover::default()) {
+        let has_additions = |source: &SourceLog| {
+            source.handover != Handover::default() || !source.lineage.is_empty() || source.relayed
+        };
+        if self.source.as_ref().is_some_and(has_additions) || self.reshape != Reshape::default() {
             return FormatLevel::SAFEGUARDS;
         }
         let own = if self.attributes().is_some() || has_commit(&self.cursors) {
@@ -317,7 +384,12 @@ impl LogUpdate {
         }
         if level >= FormatLevel::SAFEGUARDS {
             self.table().iter().for_each(|limits| limits.encode_additions(out));
-            self.source.iter().for_each(|source| source.handover.encode(out));
+            if let Some(source) = &self.source {
+                source.handover.encode(out);
+                source.lineage.encode(out);
+                out.push(u8::from(source.relayed));
+            }
+            self.reshape.encode(out);
         }
     }
 
@@ -335,6 +407,7 @@ impl LogUpdate {
             deleted_cursors: list(input, link::name)?,
             partial: input.flag()?,
             rows: Rows::default(),
+            reshape: Reshape::default(),
         };
         if kind != MIRROR {
             let table;
@@ -354,6 +427,11 @@ impl LogUpdate {
         }
         if let Some(source) = this.source.as_mut().filter(|_| kind == MIRROR_EXPIRING) {
             source.handover = Handover::read(input)?;
+            source.lineage = Lineage::read(input)?;
+            source.relayed = input.flag()?;
+        }
+        if kind == MIRROR_EXPIRING {
+            this.reshape = Reshape::read(entry, input)?;
         }
         let highest = match kind {
             MIRROR_EXPIRING => FormatLevel::SAFEGUARDS,
@@ -373,6 +451,9 @@ impl MirrorLogs {
     /// The format level that it needs.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
+        if self.history.is_some() {
+            return FormatLevel::SAFEGUARDS;
+        }
         self.logs.iter().map(LogUpdate::level).fold(FormatLevel::MIRRORS, Ord::max)
     }
 }
@@ -399,6 +480,10 @@ impl Replicated for MirrorLogs {
             put_varint(out, number);
         }
         self.logs.iter().for_each(|log| log.encode(level, out));
+        if level >= FormatLevel::SAFEGUARDS {
+            out.push(u8::from(self.history.is_some()));
+            self.history.iter().for_each(|point| point.encode(out));
+        }
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -420,7 +505,9 @@ impl Replicated for MirrorLogs {
                 "a mirror's command has a sequence from 1 on, and 1 to 4096 logs",
             ));
         }
-        Ok(Self { link, run, lane, sequence, epoch_floor, logs })
+        let has_history = kind == MIRROR_EXPIRING && input.flag()?;
+        let history = has_history.then(|| HistoryPoint::read(input)).transpose()?;
+        Ok(Self { link, run, lane, sequence, epoch_floor, logs, history })
     }
 
     fn permission(&self) -> Permission<'_> {

@@ -6,6 +6,8 @@
 //! - `link`: a link and its row; `commands`: the two commands.
 //! - `roles`: creating a link, and changing the writing site.
 //! - `update`: applying a source's changes to copies.
+//! - `reshape`: cutting a copy at a fork, and refilling what it lacks.
+//! - `recovery`: a source that went back in time, a new peer, and an old site that returns late.
 //! - `site_local`: the logs that belong to no link.
 //! - `loss`: the bound on what a source may have that its mirror lacks; `contact`: where it counts from.
 //! - `handover`: the claims and producers that applications need after a switch.
@@ -20,6 +22,8 @@ pub(crate) mod holds;
 pub(crate) mod link;
 pub(crate) mod loss;
 pub(crate) mod notes;
+pub(crate) mod recovery;
+mod reshape;
 mod roles;
 pub(crate) mod site_local;
 mod update;
@@ -30,6 +34,7 @@ pub use self::{
     link::{Fork, Link, LinkKey, LinkLimits, LinkName, Role},
     loss::Moment,
     notes::Notice,
+    reshape::{Following, KeptRows, Reshape},
 };
 use crate::{
     apply::Session,

@@ -1,16 +1,17 @@
 //! Creating and deleting links, and changing which site writes. A change takes effect for all logs of the group at once.
 
-use super::{CopyOf, Fork, Link, LinkKey, Role, loss};
+use super::{CopyOf, Following, Fork, Link, LinkKey, Role, loss, recovery};
 use crate::{
     access::Action,
     apply::{Context, Done, Session},
     command::{ChangeLink, LinkChange},
     copy::LEAP,
     cursor, keys,
+    level::FormatLevel,
     limits::MAX_LINKS,
     outcome::Refused,
     planted, retention,
-    types::{Incarnation, LogIndex, LogName, WriterEpoch},
+    types::{Incarnation, LogIndex, LogName, Offset, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -33,8 +34,12 @@ pub(super) fn apply<V: View>(
             return refuse("another link has this name here".to_owned());
         }
         (Some(link), _) => link,
-        (None, LinkChange::Delete) => return Ok(Done::accepted(None, (None, Vec::new()))),
-        (None, LinkChange::Create { .. }) if others.len() >= MAX_LINKS => {
+        (None, LinkChange::Delete | LinkChange::Retire) => {
+            return Ok(Done::accepted(None, (None, Vec::new())));
+        }
+        (None, LinkChange::Create { .. } | LinkChange::Revive { .. })
+            if others.len() >= MAX_LINKS =>
+        {
             return Ok(Done::refused(None, Refused::TooManyLinks { limit: MAX_LINKS as u64 }));
         }
         (None, LinkChange::Create { peer, role, limits }) => {
@@ -47,13 +52,46 @@ pub(super) fn apply<V: View>(
             }
             link
         }
+        (None, LinkChange::Revive { .. }) => {
+            let Some(link) = recovery::retired(session, key)? else {
+                return refuse("there is no such link here".to_owned());
+            };
+            if let Some(why) = clash(&link, &others) {
+                return refuse(why);
+            }
+            link
+        }
         (None, _) => return refuse("there is no such link here".to_owned()),
     };
     let upstream = others.iter().find(|other| other.role == Role::Copy && overlap(other, key));
     let upstream = upstream.map(|other| other.key.name.as_str());
     let (mut renamed, mut keep) = (Vec::new(), true);
     match (*change, link.role) {
-        (LinkChange::Create { peer, .. }, _) if peer == link.peer => {}
+        (LinkChange::Create { peer, .. } | LinkChange::Revive { peer }, _) if peer == link.peer => {
+        }
+        (LinkChange::Diverge { run }, Role::Copy) if run == link.run && run > 0 => link.run = 0,
+        (LinkChange::Follow { peer, term }, _) if (peer, term) == (link.peer, link.term) => {}
+        (LinkChange::Follow { peer, term }, role) if term > link.term && !link.forced => {
+            link.peer = peer;
+            if let Some(why) = clash(&link, &others) {
+                return refuse(why);
+            }
+            enter(session, &mut link, role, term, context);
+            // The bound would stop the source until the mirror has caught up.
+            link.limits.max_loss_ms = 0;
+            if role == Role::Copy {
+                forget_proofs(session, &mut link, context)?;
+            }
+        }
+        (LinkChange::LowerFork { log, end }, Role::Source) if link.forced => {
+            if !recovery::lower_fork(session, &link, log, end)? {
+                return refuse("the log was deleted meanwhile; repeat the command".to_owned());
+            }
+        }
+        (LinkChange::Retire, Role::Source) if link.forced => {
+            recovery::retire(session, &link);
+            keep = false;
+        }
         (LinkChange::StartRun, Role::Copy) => link.run = context.number(),
         (LinkChange::Seal { term }, Role::Copy) if term == link.term => {}
         (LinkChange::Open { term, .. }, Role::Source) if term == link.term && !link.forced => {}
@@ -263,6 +301,7 @@ pub(super) fn open<V: View>(
     assert!(log.mirroring.copy.take().is_some(), "only a copy is opened");
     // After a forced promotion, the missing rows will never come.
     log.table.iter_mut().for_each(|table| table.incomplete = false);
+    log.following = Following::default();
     cursor::mirror::forget_local_marks(session, log.incarnation)?;
     let retention = log.retained.map(|retained| retained.retention);
     retention::apply::apply_to(session, name.as_str(), &mut log, retention)?;
@@ -288,7 +327,12 @@ fn promote<V: View>(
         };
         let fork = Fork { incarnation: log.shown(), next_offset: log.next_offset, promoted };
         // No other site's log agrees with a table that lacks rows.
-        if log.table.as_ref().is_none_or(|table| !table.incomplete) {
+        let is_whole = log.table.as_ref().is_none_or(|table| !table.incomplete);
+        if session.has(FormatLevel::SAFEGUARDS) {
+            let end = if is_whole { log.next_offset } else { Offset(0) };
+            log.lineage = log.lineage.forked(log.shown(), end).dated(session.now());
+        }
+        if is_whole {
             session.set_row(keys::fork(name.as_str()), Some(fork.encode().into()));
         }
         log.mirroring.shown = Some(promoted);

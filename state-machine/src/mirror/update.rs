@@ -7,7 +7,8 @@ use bytes::Bytes;
 use super::{
     CopyOf, Fork, Link, Role, holds,
     link::{decode_numbers, encode_numbers},
-    notes,
+    notes, recovery,
+    reshape::{self, Cut},
 };
 use crate::{
     access::Action,
@@ -23,10 +24,10 @@ use crate::{
     retention::{self, Retained},
     table::{
         Table,
-        compaction::{self, backlog},
+        compaction::{self, backlog, rewind},
     },
     topic,
-    types::{Incarnation, LogIndex},
+    types::{Incarnation, LogIndex, Offset},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -40,6 +41,7 @@ struct Checked<'a> {
     removed: Option<LogMeta>,
     /// Those that the log lacks.
     batches: &'a [CopiedBatch],
+    cut: Option<Cut>,
 }
 
 pub(super) fn apply<V: View>(
@@ -71,6 +73,12 @@ pub(super) fn apply<V: View>(
         if principal.quotas.stored_bytes.is_some() {
             return refuse("a principal with a limit on stored bytes can't run a mirror");
         }
+    }
+    // Deleting the copies is a way out.
+    if command.logs.iter().any(|update| update.source.is_some())
+        && session.row(&recovery::diverged_key(link.key.id))?.is_some()
+    {
+        return refuse("its source has gone back in time; `quorate mirror status` says what to do");
     }
     let lane = keys::lane(link.key.id, command.lane.into());
     let last = session.row(&lane)?.as_deref().map(decode_numbers).transpose();
@@ -105,6 +113,9 @@ pub(super) fn apply<V: View>(
     }
     session.set_row(lane, Some(encode_numbers([command.run, command.sequence]).into()));
     session.group.epoch_floor = session.group.epoch_floor.max(command.epoch_floor.0);
+    if let Some(point) = command.history {
+        recovery::note_history(session, link, command.lane, point);
+    }
     let mut done = Mirrored::default();
     for checked in all {
         write(session, context, link, checked, &mut done)?;
@@ -135,7 +146,7 @@ fn check<'a, V: View>(
     }
     let found = found.filter(|_| !is_own);
     let Some(source) = &update.source else {
-        return Ok(Ok(Checked { update, kept: None, removed: found, batches: &[] }));
+        return Ok(Ok(Checked { update, kept: None, removed: found, batches: &[], cut: None }));
     };
     let is_continued = |log: &LogMeta| {
         log.mirroring.copy.is_some()
@@ -145,8 +156,17 @@ fn check<'a, V: View>(
         Some(log) if is_continued(&log) => (Some(log), None),
         other => (None, other),
     };
-    // The log as it will be after its trim.
+    // The log as it will be after its cut and its trim.
     let mut log = kept.clone().unwrap_or_else(|| empty(Incarnation(0), source));
+    let mut cut = None;
+    if let Some(at) = update.reshape.cut_at.filter(|at| kept.is_some() && *at < log.next_offset) {
+        if log.shown() == source.incarnation {
+            return invalid("only a fork cuts a copy");
+        }
+        cut = Cut::plan(session, update.name.as_str(), &log, at, source.start)?;
+        let Some(cut) = cut else { return invalid("its fork is within a batch") };
+        cut.move_end(&mut log);
+    }
     let own = log.table.as_ref().map(|table| table.limits);
     if own.into_iter().chain(source.table).any(|limits| limits.cleanup.is_some()) {
         log.table = source.table.map(|limits| Table::new(limits, source.start));
@@ -163,6 +183,11 @@ fn check<'a, V: View>(
         Ok(new) => new,
         Err(refused) => return Ok(Err(refused)),
     };
+    let is_past_end =
+        update.reshape.earlier.first().is_some_and(|batch| batch.next_offset() > next);
+    if is_past_end || !update.reshape.reaches(log.start_offset, source.start) {
+        return invalid("its earlier batches don't lead up to its start");
+    }
     if update.cursors.iter().any(|(_, cursor)| cursor.next() > next) {
         return invalid("a cursor is past its end");
     }
@@ -172,14 +197,14 @@ fn check<'a, V: View>(
     if let Some(refused) = cursor::mirror::check(session, log.incarnation, update)? {
         return Ok(Err(refused));
     }
-    Ok(Ok(Checked { update, kept, removed, batches }))
+    Ok(Ok(Checked { update, kept, removed, batches, cut }))
 }
 
 fn write<V: View>(
     session: &mut Session<'_, V>,
     context: Context<'_>,
     link: &mut Link,
-    Checked { update, kept, removed, batches }: Checked<'_>,
+    Checked { update, kept, removed, batches, cut }: Checked<'_>,
     done: &mut Mirrored,
 ) -> Result<(), ViewError> {
     let name = update.name.as_str();
@@ -194,6 +219,18 @@ fn write<V: View>(
         let replaced_at = if removed.is_some() { context.at.index } else { LogIndex(0) };
         create(session, name, source, link, replaced_at)
     });
+    if let Some(cut) = cut {
+        cut.apply(session, name, &mut log)?;
+        log.mirroring.copy.as_mut().expect("only copies are cut").replaced_at = context.at.index;
+    }
+    if cut.is_some() || !update.reshape.earlier.is_empty() {
+        done.reshaped.push(log.incarnation);
+    }
+    // A runner of an earlier release drops the lineage.
+    if source.incarnation != log.shown() || !source.lineage.is_empty() {
+        log.lineage = source.lineage.clone();
+    }
+    log.following.relayed = source.relayed;
     if source.incarnation != log.shown() {
         // Mirrors of this copy continue in the same way, instead of losing the log and their own cursors.
         let (incarnation, promoted) = (log.shown(), source.incarnation);
@@ -226,9 +263,26 @@ fn write<V: View>(
     if log.start_offset != start_before || source.incarnation != log.shown() {
         done.changed.push(log.incarnation);
     }
-    update.rows.write(session, &mut log, skips || update.rows.reset)?;
+    write_rows(session, &mut log, update, source, skips)?;
     copy::apply::write_batches(session, &mut log, batches, &mut done.batches)?;
+    if !update.reshape.earlier.is_empty() {
+        reshape::prepend(
+            session,
+            &mut log,
+            &update.reshape.earlier,
+            source.start,
+            &mut done.batches,
+        )?;
+    }
+    if let Some(table) = log.table.as_deref_mut().filter(|table| table.incomplete) {
+        for kept in &update.reshape.kept {
+            rewind::remove_others(session, log.incarnation, table, kept)?;
+        }
+    }
     update.rows.end(&mut log);
+    if update.rows.complete {
+        log.following.rows_copied = Offset(0);
+    }
     log.last_timestamp = log.last_timestamp.max(source.trimmed_timestamp);
     log.mirroring.shown = Some(source.incarnation);
     log.mirroring.copy.as_mut().expect("only copies are updated").partial = update.partial;
@@ -250,6 +304,32 @@ fn write<V: View>(
         crate::archive::standing::hold_new_log(session, &update.name, &log)?;
     }
     session.set_log(name, Some(log));
+    Ok(())
+}
+
+/// Stores the rows of an update, and how far they have got. `skips`: the copy has skipped records.
+fn write_rows<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    update: &LogUpdate,
+    source: &SourceLog,
+    skips: bool,
+) -> Result<(), ViewError> {
+    let reset = update.rows.reset || skips && update.reshape.rows_from.is_none();
+    if reset {
+        log.following.rows_copied = Offset(0);
+    } else if let Some(from) = update.reshape.rows_from {
+        rewind::begin_refill(log, from, source.table);
+    }
+    update.rows.write(session, log, reset)?;
+    if let Some(last) = update.rows.rows.last()
+        && let Some(table) = log.table.as_ref().filter(|table| table.incomplete)
+        && session.has(FormatLevel::SAFEGUARDS)
+    {
+        // The records that a topic still has may get their rows later.
+        let limit = if table.limits.cleanup.is_some() { source.start } else { log.next_offset };
+        log.following.rows_copied = Offset(last.offset.0 + 1).min(limit);
+    }
     Ok(())
 }
 

@@ -163,6 +163,17 @@ fn evict<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) -> Result<(),
     uses.into_iter().try_for_each(|(_, bucket, id)| forget(session, log, bucket, id))
 }
 
+/// Forgets the producers that have appended at `offset` or later.
+pub(crate) fn forget_from<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    offset: Offset,
+) -> Result<(), ViewError> {
+    let mut uses = session.last_uses(log.incarnation)?;
+    uses.retain(|(last, ..)| *last >= offset);
+    uses.into_iter().try_for_each(|(_, bucket, id)| forget(session, log, bucket, id))
+}
+
 pub(super) fn forget<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,

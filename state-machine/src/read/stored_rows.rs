@@ -210,6 +210,26 @@ impl<V: View> Reader<V> {
         Ok((start < end).then_some(LogRange { log: range.log, offsets: start..end }))
     }
 
+    /// Whether a mirrored log has another batch in the place of this one. The row is then from a
+    /// replica on the other side of a cut.
+    pub fn is_from_another_fork(&self, row: &StoredRow) -> Result<bool, ViewError> {
+        let key = row.batch_key()?;
+        if self.stored_log(key.incarnation)?.is_none_or(|log| log.mirroring.shown.is_none()) {
+            return Ok(false);
+        }
+        let batch = row.batch(key.incarnation, key.last_offset)?;
+        let from = keys::batches_from(key.incarnation, batch.first_offset);
+        let own = match self.view.first_key(&from, &keys::after_incarnation(BATCH, key.incarnation))
+        {
+            Ok(Some(own)) => BatchKey::parse(&own).map_err(ViewError::damaged("a batch's key"))?,
+            Err(error) if !error.is_damage() => return Err(error),
+            Ok(None) | Err(_) => return Ok(false),
+        };
+        let is_later = own.last_offset > key.last_offset
+            && own.bytes_before >= key.bytes_before.saturating_add(batch.bytes.len() as u64);
+        Ok(own != key && !is_later)
+    }
+
     /// [`BatchKey::bytes_before`] of the batch that begins at `first`, without reading that batch.
     pub fn bytes_before(&self, log: Incarnation, first: Offset) -> Result<u64, ViewError> {
         let meta = self.stored_log(log)?;

@@ -248,7 +248,10 @@ impl Store {
         spans: &mut OpenSpans,
     ) -> Result<(), StoreError> {
         let mut batch = WriteBatch::with_capacity_bytes(batch_bytes(writes, !logged.is_empty()));
-        for write in &writes.0 {
+        let shortened =
+            segments::shortened(&Live(&self.db), writes).map_err(error::view(&self.dir))?;
+        for write in shortened.0.iter().chain(&writes.0) {
+            spans.follow(write);
             match write {
                 Write::Put(key, value) if !logged.is_empty() && value.len() >= MIN_LOGGED_BYTES => {
                     let rows = spans.point(&mut self.segments.lock(), logged, (key, value));

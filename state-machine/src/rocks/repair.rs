@@ -26,6 +26,9 @@ impl Store {
         if live.still_stored(&last_record).map_err(&failed)?.is_none() {
             return Ok(());
         }
+        if live.is_from_another_fork(row).map_err(&failed)? {
+            return Ok(());
+        }
         self.db.put_opt(&row.key, &row.value, &self.unlogged).map_err(error::rocks(&self.dir))?;
         // A compaction drops the damaged version, on which the collection of blobs would fail.
         self.deleted.lock().add(&row.key, &Key::from_vec(row.next_key()));

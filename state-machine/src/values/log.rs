@@ -4,7 +4,8 @@ use super::FORMAT;
 use crate::{
     access::PrincipalName,
     codec::{Input, Malformed, put_option, put_read_level, put_text, put_varint},
-    mirror::Mirroring,
+    lineage::Lineage,
+    mirror::{Following, Mirroring},
     outcome::LogDescription,
     record_times::RecordTimes,
     retention::{Retained, Retention},
@@ -42,6 +43,9 @@ const FORMAT_RECORD_TIMES: u8 = 10;
 
 /// The version of its attributes, followed by a row of one of the other formats.
 const FORMAT_ATTRIBUTES: u8 = 11;
+
+/// Its lineage and how it follows a source, followed by a row of one of the other formats.
+const FORMAT_LINEAGE: u8 = 13;
 
 /// Additions of a log.
 mod addition {
@@ -93,6 +97,8 @@ pub struct LogMeta {
     pub record_times: Option<RecordTimes>,
     /// 0: it never had [attributes](crate::attributes), and has no row for them.
     pub attributes_version: u64,
+    pub lineage: Lineage,
+    pub following: Following,
 }
 
 impl LogMeta {
@@ -118,6 +124,8 @@ impl LogMeta {
             table: None,
             record_times: None,
             attributes_version: 0,
+            lineage: Lineage::default(),
+            following: Following::default(),
         }
     }
 
@@ -151,6 +159,12 @@ impl LogMeta {
 
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        if !self.lineage.is_empty() || self.following != Following::default() {
+            out.push(FORMAT_LINEAGE);
+            self.lineage.encode(out);
+            put_varint(out, self.following.rows_copied.0);
+            out.push(u8::from(self.following.relayed));
+        }
         if self.attributes_version > 0 {
             out.push(FORMAT_ATTRIBUTES);
             put_varint(out, self.attributes_version);
@@ -227,6 +241,16 @@ impl LogMeta {
     /// [`Malformed`] if it is damaged or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
+        let mut lineage = Lineage::default();
+        let mut following = Following::default();
+        if input.0.first() == Some(&FORMAT_LINEAGE) {
+            input.version(FORMAT_LINEAGE)?;
+            lineage = Lineage::read(&mut input)?;
+            following = Following { rows_copied: Offset(input.varint()?), relayed: input.flag()? };
+            if lineage.is_empty() && following == Following::default() {
+                return Err(Malformed("a lineage without ancestors"));
+            }
+        }
         let mut attributes_version = 0;
         if input.0.first() == Some(&FORMAT_ATTRIBUTES) {
             input.version(FORMAT_ATTRIBUTES)?;
@@ -285,6 +309,8 @@ impl LogMeta {
             table,
             record_times,
             attributes_version,
+            lineage,
+            following,
         };
         let additions = match format {
             FORMAT => 0,
@@ -347,6 +373,7 @@ impl LogMeta {
             table: self.table.clone(),
             attributes_version: self.attributes_version,
             attributes: None,
+            lineage: self.lineage.clone(),
         }
     }
 }

@@ -160,8 +160,16 @@ impl Site {
         let LogUpdate { source, rows, batches, .. } = self.export(Offset(0), false);
         let SourceLog { start, created, table, attributes, retention, .. } = source.unwrap();
         let label = "restore".into();
-        let begin =
-            BeginCopy { label, start, created, read_level: None, owner: None, table, attributes };
+        let begin = BeginCopy {
+            label,
+            start,
+            created,
+            read_level: None,
+            owner: None,
+            table,
+            attributes,
+            trimmed_on_request: None,
+        };
         let next = self.log().next_offset;
         let finish = FinishCopy {
             next,
@@ -169,6 +177,7 @@ impl Site {
             fenced: false,
             next_claim: 1,
             retention,
+            lineage: Default::default(),
         };
         let copy = LogCopy {
             name: name(),

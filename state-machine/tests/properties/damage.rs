@@ -241,6 +241,8 @@ fn stored() -> Vec<Vec<u8>> {
         },
         table: None,
         attributes_version: 300,
+        lineage: Default::default(),
+        following: Default::default(),
     };
     let mut rows = vec![
         group.encode(),

@@ -92,6 +92,7 @@ impl Log {
             mirroring: Default::default(),
             table: None,
             attributes_version: 0,
+            lineage: Default::default(),
             attributes: None,
         }
     }

@@ -2009,7 +2009,10 @@ type LogInfo struct {
 	// Present if the log is a table.
 	Table *TableInfo `protobuf:"bytes,18,opt,name=table,proto3" json:"table,omitempty"`
 	// Absent: the log never had any.
-	Attributes    *Attributes `protobuf:"bytes,19,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	Attributes *Attributes `protobuf:"bytes,19,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	// The incarnations that this one continues, oldest first; at most the last 32. A forced promotion, keeping a link's
+	// copies, and a restore each add one, from format level 14 on.
+	Lineage       []*Ancestor `protobuf:"bytes,20,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2177,6 +2180,76 @@ func (x *LogInfo) GetAttributes() *Attributes {
 	return nil
 }
 
+func (x *LogInfo) GetLineage() []*Ancestor {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+// An earlier incarnation of a log.
+type Ancestor struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The log has the same records as that incarnation below this offset. It never falls along a lineage.
+	NextOffset uint64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// Rises along a lineage, with gaps, and is below 2^31. Kafka's leader epoch for the records from `next_offset` on.
+	ForkNumber    uint32 `protobuf:"varint,3,opt,name=fork_number,json=forkNumber,proto3" json:"fork_number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ancestor) Reset() {
+	*x = Ancestor{}
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ancestor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ancestor) ProtoMessage() {}
+
+func (x *Ancestor) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
+func (*Ancestor) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Ancestor) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Ancestor) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *Ancestor) GetForkNumber() uint32 {
+	if x != nil {
+		return x.ForkNumber
+	}
+	return 0
+}
+
 // Names and values that programs keep with a log. The cluster doesn't interpret them. Copies of the log have them too.
 type Attributes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2191,7 +2264,7 @@ type Attributes struct {
 
 func (x *Attributes) Reset() {
 	*x = Attributes{}
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2276,7 @@ func (x *Attributes) String() string {
 func (*Attributes) ProtoMessage() {}
 
 func (x *Attributes) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2289,7 @@ func (x *Attributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attributes.ProtoReflect.Descriptor instead.
 func (*Attributes) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Attributes) GetEntries() []*Attribute {
@@ -2243,7 +2316,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2328,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2341,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Attribute) GetName() string {
@@ -2309,7 +2382,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2394,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2407,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Retention) GetMaxAgeMs() uint64 {
@@ -2391,7 +2464,7 @@ type ReadLevel struct {
 
 func (x *ReadLevel) Reset() {
 	*x = ReadLevel{}
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2403,7 +2476,7 @@ func (x *ReadLevel) String() string {
 func (*ReadLevel) ProtoMessage() {}
 
 func (x *ReadLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2416,7 +2489,7 @@ func (x *ReadLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLevel.ProtoReflect.Descriptor instead.
 func (*ReadLevel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReadLevel) GetLevel() Level {
@@ -2453,7 +2526,7 @@ type CreateLogRequest struct {
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2465,7 +2538,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2478,7 +2551,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -2537,7 +2610,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2622,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2635,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateLogResponse) GetLog() *LogInfo {
@@ -2603,7 +2676,7 @@ type DescribeLogRequest struct {
 
 func (x *DescribeLogRequest) Reset() {
 	*x = DescribeLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2688,7 @@ func (x *DescribeLogRequest) String() string {
 func (*DescribeLogRequest) ProtoMessage() {}
 
 func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2701,7 @@ func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DescribeLogRequest) GetName() string {
@@ -2655,7 +2728,7 @@ type DescribeLogResponse struct {
 
 func (x *DescribeLogResponse) Reset() {
 	*x = DescribeLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2740,7 @@ func (x *DescribeLogResponse) String() string {
 func (*DescribeLogResponse) ProtoMessage() {}
 
 func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2753,7 @@ func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DescribeLogResponse) GetLog() *LogInfo {
@@ -2718,7 +2791,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2803,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2816,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -2804,7 +2877,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +2889,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +2902,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListLogsResponse) GetLogs() []*LogInfo {
@@ -2873,7 +2946,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +2958,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +2971,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TrimLogRequest) GetName() string {
@@ -2935,7 +3008,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3020,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3033,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TrimLogResponse) GetStartOffset() uint64 {
@@ -2995,7 +3068,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3080,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3093,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteLogRequest) GetName() string {
@@ -3048,7 +3121,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3133,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3146,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteLogResponse) GetPosition() []byte {
@@ -3104,7 +3177,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3189,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3202,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FenceRequest) GetLog() string {
@@ -3169,7 +3242,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3254,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3267,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FenceResponse) GetWriterEpoch() uint64 {
@@ -3245,7 +3318,7 @@ type EndProducerRequest struct {
 
 func (x *EndProducerRequest) Reset() {
 	*x = EndProducerRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3257,7 +3330,7 @@ func (x *EndProducerRequest) String() string {
 func (*EndProducerRequest) ProtoMessage() {}
 
 func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3270,7 +3343,7 @@ func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerRequest.ProtoReflect.Descriptor instead.
 func (*EndProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EndProducerRequest) GetLog() string {
@@ -3307,7 +3380,7 @@ type EndProducerResponse struct {
 
 func (x *EndProducerResponse) Reset() {
 	*x = EndProducerResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3392,7 @@ func (x *EndProducerResponse) String() string {
 func (*EndProducerResponse) ProtoMessage() {}
 
 func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3405,7 @@ func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerResponse.ProtoReflect.Descriptor instead.
 func (*EndProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EndProducerResponse) GetKnown() bool {
@@ -3370,7 +3443,7 @@ type SetReadLevelRequest struct {
 
 func (x *SetReadLevelRequest) Reset() {
 	*x = SetReadLevelRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3382,7 +3455,7 @@ func (x *SetReadLevelRequest) String() string {
 func (*SetReadLevelRequest) ProtoMessage() {}
 
 func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3395,7 +3468,7 @@ func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetReadLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetReadLevelRequest) GetName() string {
@@ -3431,7 +3504,7 @@ type SetReadLevelResponse struct {
 
 func (x *SetReadLevelResponse) Reset() {
 	*x = SetReadLevelResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3516,7 @@ func (x *SetReadLevelResponse) String() string {
 func (*SetReadLevelResponse) ProtoMessage() {}
 
 func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3529,7 @@ func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetReadLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetReadLevelResponse) GetLog() *LogInfo {
@@ -3496,7 +3569,7 @@ type SetAttributesRequest struct {
 
 func (x *SetAttributesRequest) Reset() {
 	*x = SetAttributesRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3508,7 +3581,7 @@ func (x *SetAttributesRequest) String() string {
 func (*SetAttributesRequest) ProtoMessage() {}
 
 func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3521,7 +3594,7 @@ func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesRequest.ProtoReflect.Descriptor instead.
 func (*SetAttributesRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetAttributesRequest) GetName() string {
@@ -3564,7 +3637,7 @@ type SetAttributesResponse struct {
 
 func (x *SetAttributesResponse) Reset() {
 	*x = SetAttributesResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3576,7 +3649,7 @@ func (x *SetAttributesResponse) String() string {
 func (*SetAttributesResponse) ProtoMessage() {}
 
 func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3589,7 +3662,7 @@ func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesResponse.ProtoReflect.Descriptor instead.
 func (*SetAttributesResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetAttributesResponse) GetLog() *LogInfo {
@@ -3628,7 +3701,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3640,7 +3713,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3653,7 +3726,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetRetentionRequest) GetName() string {
@@ -3699,7 +3772,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3784,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3797,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetRetentionResponse) GetLog() *LogInfo {
@@ -3770,7 +3843,7 @@ type CursorPlace struct {
 
 func (x *CursorPlace) Reset() {
 	*x = CursorPlace{}
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3782,7 +3855,7 @@ func (x *CursorPlace) String() string {
 func (*CursorPlace) ProtoMessage() {}
 
 func (x *CursorPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3795,7 +3868,7 @@ func (x *CursorPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorPlace.ProtoReflect.Descriptor instead.
 func (*CursorPlace) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CursorPlace) GetPlace() isCursorPlace_Place {
@@ -3867,7 +3940,7 @@ type NewCursor struct {
 
 func (x *NewCursor) Reset() {
 	*x = NewCursor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3879,7 +3952,7 @@ func (x *NewCursor) String() string {
 func (*NewCursor) ProtoMessage() {}
 
 func (x *NewCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3892,7 +3965,7 @@ func (x *NewCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewCursor.ProtoReflect.Descriptor instead.
 func (*NewCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NewCursor) GetMode() CursorMode {
@@ -3936,7 +4009,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3948,7 +4021,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3961,7 +4034,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ClaimRequest) GetLog() string {
@@ -4055,7 +4128,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4067,7 +4140,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4080,7 +4153,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClaimResponse) GetClaim() uint64 {
@@ -4166,7 +4239,7 @@ type HandedSpan struct {
 
 func (x *HandedSpan) Reset() {
 	*x = HandedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4251,7 @@ func (x *HandedSpan) String() string {
 func (*HandedSpan) ProtoMessage() {}
 
 func (x *HandedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4264,7 @@ func (x *HandedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedSpan.ProtoReflect.Descriptor instead.
 func (*HandedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HandedSpan) GetFromOffset() uint64 {
@@ -4227,7 +4300,7 @@ type MissedSpan struct {
 
 func (x *MissedSpan) Reset() {
 	*x = MissedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4239,7 +4312,7 @@ func (x *MissedSpan) String() string {
 func (*MissedSpan) ProtoMessage() {}
 
 func (x *MissedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4252,7 +4325,7 @@ func (x *MissedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedSpan.ProtoReflect.Descriptor instead.
 func (*MissedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *MissedSpan) GetFromOffset() uint64 {
@@ -4287,7 +4360,7 @@ type OffsetSpan struct {
 
 func (x *OffsetSpan) Reset() {
 	*x = OffsetSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4372,7 @@ func (x *OffsetSpan) String() string {
 func (*OffsetSpan) ProtoMessage() {}
 
 func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4385,7 @@ func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetSpan.ProtoReflect.Descriptor instead.
 func (*OffsetSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *OffsetSpan) GetFromOffset() uint64 {
@@ -4363,7 +4436,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4375,7 +4448,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4388,7 +4461,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Acknowledgement) GetLog() string {
@@ -4484,7 +4557,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4496,7 +4569,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4509,7 +4582,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AcknowledgeRequest) GetAcknowledgement() *Acknowledgement {
@@ -4532,7 +4605,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4544,7 +4617,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4557,7 +4630,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AcknowledgeResponse) GetCursorOffset() uint64 {
@@ -4597,7 +4670,7 @@ type DescribeCursorsRequest struct {
 
 func (x *DescribeCursorsRequest) Reset() {
 	*x = DescribeCursorsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4609,7 +4682,7 @@ func (x *DescribeCursorsRequest) String() string {
 func (*DescribeCursorsRequest) ProtoMessage() {}
 
 func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4622,7 +4695,7 @@ func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DescribeCursorsRequest) GetLog() string {
@@ -4673,7 +4746,7 @@ type DescribeCursorsResponse struct {
 
 func (x *DescribeCursorsResponse) Reset() {
 	*x = DescribeCursorsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4685,7 +4758,7 @@ func (x *DescribeCursorsResponse) String() string {
 func (*DescribeCursorsResponse) ProtoMessage() {}
 
 func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4698,7 +4771,7 @@ func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DescribeCursorsResponse) GetCursors() []*CursorInfo {
@@ -4753,7 +4826,7 @@ type CursorInfo struct {
 
 func (x *CursorInfo) Reset() {
 	*x = CursorInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +4838,7 @@ func (x *CursorInfo) String() string {
 func (*CursorInfo) ProtoMessage() {}
 
 func (x *CursorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +4851,7 @@ func (x *CursorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorInfo.ProtoReflect.Descriptor instead.
 func (*CursorInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CursorInfo) GetName() string {
@@ -4884,7 +4957,7 @@ type CursorCommit struct {
 
 func (x *CursorCommit) Reset() {
 	*x = CursorCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +4969,7 @@ func (x *CursorCommit) String() string {
 func (*CursorCommit) ProtoMessage() {}
 
 func (x *CursorCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +4982,7 @@ func (x *CursorCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorCommit.ProtoReflect.Descriptor instead.
 func (*CursorCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CursorCommit) GetOffset() uint64 {
@@ -4945,7 +5018,7 @@ type AssignPartitionRequest struct {
 
 func (x *AssignPartitionRequest) Reset() {
 	*x = AssignPartitionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5030,7 @@ func (x *AssignPartitionRequest) String() string {
 func (*AssignPartitionRequest) ProtoMessage() {}
 
 func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5043,7 @@ func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionRequest.ProtoReflect.Descriptor instead.
 func (*AssignPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AssignPartitionRequest) GetLog() string {
@@ -5027,7 +5100,7 @@ type AssignPartitionResponse struct {
 
 func (x *AssignPartitionResponse) Reset() {
 	*x = AssignPartitionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5039,7 +5112,7 @@ func (x *AssignPartitionResponse) String() string {
 func (*AssignPartitionResponse) ProtoMessage() {}
 
 func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5052,7 +5125,7 @@ func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionResponse.ProtoReflect.Descriptor instead.
 func (*AssignPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AssignPartitionResponse) GetAssigned() bool {
@@ -5083,7 +5156,7 @@ type CommitCursorRequest struct {
 
 func (x *CommitCursorRequest) Reset() {
 	*x = CommitCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5168,7 @@ func (x *CommitCursorRequest) String() string {
 func (*CommitCursorRequest) ProtoMessage() {}
 
 func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5181,7 @@ func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
 func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CommitCursorRequest) GetLog() string {
@@ -5157,7 +5230,7 @@ type CommitCursorResponse struct {
 
 func (x *CommitCursorResponse) Reset() {
 	*x = CommitCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5242,7 @@ func (x *CommitCursorResponse) String() string {
 func (*CommitCursorResponse) ProtoMessage() {}
 
 func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5255,7 @@ func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
 func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CommitCursorResponse) GetPosition() []byte {
@@ -5211,7 +5284,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5223,7 +5296,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5236,7 +5309,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -5274,7 +5347,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5286,7 +5359,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5299,7 +5372,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -5333,7 +5406,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5345,7 +5418,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5358,7 +5431,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -5415,7 +5488,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5427,7 +5500,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5440,7 +5513,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -5475,7 +5548,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5560,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5573,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -5537,7 +5610,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5549,7 +5622,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5562,7 +5635,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -5606,7 +5679,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +5691,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +5704,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -5681,7 +5754,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +5766,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +5779,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -5738,7 +5811,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5750,7 +5823,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5763,7 +5836,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -5847,7 +5920,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +5932,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +5945,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -6038,7 +6111,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6050,7 +6123,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6063,7 +6136,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -6162,7 +6235,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6174,7 +6247,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6187,7 +6260,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -6248,7 +6321,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6260,7 +6333,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6273,7 +6346,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -6298,7 +6371,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6310,7 +6383,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6323,7 +6396,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -6363,7 +6436,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6375,7 +6448,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6388,7 +6461,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -6415,7 +6488,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6427,7 +6500,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6440,7 +6513,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -6545,7 +6618,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6557,7 +6630,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6570,7 +6643,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -6644,7 +6717,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6656,7 +6729,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6669,7 +6742,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -6740,7 +6813,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6752,7 +6825,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6765,7 +6838,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -6843,7 +6916,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6855,7 +6928,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6868,7 +6941,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -6910,7 +6983,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6922,7 +6995,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6935,7 +7008,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -6980,7 +7053,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6992,7 +7065,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7005,7 +7078,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -7048,7 +7121,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7060,7 +7133,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7073,7 +7146,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -7108,7 +7181,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7120,7 +7193,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7133,7 +7206,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -7183,7 +7256,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7195,7 +7268,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7208,7 +7281,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -7239,7 +7312,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7251,7 +7324,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7264,7 +7337,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -7306,7 +7379,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7391,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7404,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -7379,7 +7452,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7391,7 +7464,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7404,7 +7477,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -7497,7 +7570,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7509,7 +7582,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7522,7 +7595,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -7565,7 +7638,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7577,7 +7650,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7590,7 +7663,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -7660,7 +7733,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7672,7 +7745,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7685,7 +7758,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -7745,7 +7818,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7757,7 +7830,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7770,7 +7843,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -7813,7 +7886,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7825,7 +7898,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7838,7 +7911,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -7901,7 +7974,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7913,7 +7986,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7926,7 +7999,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -8150,7 +8223,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12!\n" +
-	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xcc\x05\n" +
+	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xfc\x05\n" +
 	"\aLogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12 \n" +
@@ -8176,8 +8249,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05table\x18\x12 \x01(\v2\x15.quorate.v1.TableInfoR\x05table\x126\n" +
 	"\n" +
 	"attributes\x18\x13 \x01(\v2\x16.quorate.v1.AttributesR\n" +
-	"attributesB\x0f\n" +
-	"\r_writer_epoch\"W\n" +
+	"attributes\x12.\n" +
+	"\alineage\x18\x14 \x03(\v2\x14.quorate.v1.AncestorR\alineageB\x0f\n" +
+	"\r_writer_epoch\"n\n" +
+	"\bAncestor\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x04R\n" +
+	"nextOffset\x12\x1f\n" +
+	"\vfork_number\x18\x03 \x01(\rR\n" +
+	"forkNumber\"W\n" +
 	"\n" +
 	"Attributes\x12/\n" +
 	"\aentries\x18\x01 \x03(\v2\x15.quorate.v1.AttributeR\aentries\x12\x18\n" +
@@ -8854,7 +8934,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Ack)(0),                        // 0: quorate.v1.Ack
 	(OnFull)(0),                     // 1: quorate.v1.OnFull
@@ -8884,82 +8964,83 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*AppendMultiResponse)(nil),     // 25: quorate.v1.AppendMultiResponse
 	(*Stamp)(nil),                   // 26: quorate.v1.Stamp
 	(*LogInfo)(nil),                 // 27: quorate.v1.LogInfo
-	(*Attributes)(nil),              // 28: quorate.v1.Attributes
-	(*Attribute)(nil),               // 29: quorate.v1.Attribute
-	(*Retention)(nil),               // 30: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 31: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 32: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 33: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 34: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 35: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 36: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 37: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 38: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 39: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 40: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 41: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 42: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 43: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 44: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 45: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 46: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 47: quorate.v1.SetReadLevelResponse
-	(*SetAttributesRequest)(nil),    // 48: quorate.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),   // 49: quorate.v1.SetAttributesResponse
-	(*SetRetentionRequest)(nil),     // 50: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 51: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 52: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 53: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 54: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 55: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 56: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 57: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 58: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 59: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 60: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 61: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 62: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 63: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 64: quorate.v1.CursorInfo
-	(*CursorCommit)(nil),            // 65: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 66: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 67: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 68: quorate.v1.CommitCursorRequest
-	(*CommitCursorResponse)(nil),    // 69: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 70: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 71: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 72: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 73: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 74: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 75: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 76: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 77: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 78: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 79: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 80: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 81: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 82: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 83: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 84: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 85: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 86: quorate.v1.TailRequest
-	(*ReadResponse)(nil),            // 87: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 88: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 89: quorate.v1.Row
-	(*TableLimits)(nil),             // 90: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 91: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 92: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 93: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 94: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 95: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 96: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 97: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 98: quorate.v1.ScanTableResponse
-	(*DeleteRowsRequest)(nil),       // 99: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 100: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 101: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 102: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 103: quorate.v1.ErrorDetail
+	(*Ancestor)(nil),                // 28: quorate.v1.Ancestor
+	(*Attributes)(nil),              // 29: quorate.v1.Attributes
+	(*Attribute)(nil),               // 30: quorate.v1.Attribute
+	(*Retention)(nil),               // 31: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 32: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 33: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 34: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 35: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 36: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 37: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 38: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 39: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 40: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 41: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 42: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 43: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 44: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 45: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 46: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 47: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 48: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 49: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 50: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 51: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 52: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 53: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 54: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 55: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 56: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 57: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 58: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 59: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 60: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 61: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 62: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 63: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 64: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 65: quorate.v1.CursorInfo
+	(*CursorCommit)(nil),            // 66: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 67: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 68: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 69: quorate.v1.CommitCursorRequest
+	(*CommitCursorResponse)(nil),    // 70: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 71: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 72: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 73: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 74: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 75: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 76: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 77: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 78: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 79: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 80: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 81: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 82: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 83: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 84: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 85: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 86: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 87: quorate.v1.TailRequest
+	(*ReadResponse)(nil),            // 88: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 89: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 90: quorate.v1.Row
+	(*TableLimits)(nil),             // 91: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 92: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 93: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 94: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 95: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 96: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 97: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 98: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 99: quorate.v1.ScanTableResponse
+	(*DeleteRowsRequest)(nil),       // 100: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 101: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 102: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 103: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 104: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	12,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -8975,175 +9056,176 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	26,  // 10: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	19,  // 11: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	20,  // 12: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	103, // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	104, // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	18,  // 14: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	0,   // 15: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	59,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	60,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
 	21,  // 17: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
 	26,  // 18: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	31,  // 19: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	30,  // 20: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	93,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	28,  // 22: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
-	29,  // 23: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
-	1,   // 24: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
-	3,   // 25: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	31,  // 26: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	30,  // 27: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	90,  // 28: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	28,  // 29: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
-	27,  // 30: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 31: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	76,  // 32: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	27,  // 33: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	79,  // 34: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	76,  // 35: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	27,  // 36: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	79,  // 37: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	26,  // 38: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 39: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 40: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 41: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	31,  // 42: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	27,  // 43: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 44: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	28,  // 45: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
-	27,  // 46: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 47: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 48: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	27,  // 49: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 50: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
-	2,   // 51: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	52,  // 52: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	53,  // 53: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	56,  // 54: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	57,  // 55: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	26,  // 56: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	58,  // 57: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	58,  // 58: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	59,  // 59: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	26,  // 60: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	76,  // 61: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	64,  // 62: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	79,  // 63: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
-	2,   // 64: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	70,  // 65: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	71,  // 66: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	65,  // 67: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	65,  // 68: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	26,  // 69: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	2,   // 70: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	52,  // 71: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	71,  // 72: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	64,  // 73: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	26,  // 74: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 75: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 76: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	4,   // 77: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	77,  // 78: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	6,   // 79: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	5,   // 80: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	78,  // 81: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	31,  // 82: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	80,  // 83: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	76,  // 84: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	83,  // 85: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	81,  // 86: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	95,  // 87: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	85,  // 88: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	87,  // 89: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	103, // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	7,   // 91: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	96,  // 92: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	80,  // 93: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	76,  // 94: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	94,  // 95: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	79,  // 96: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	88,  // 97: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	89,  // 98: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	14,  // 99: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	11,  // 100: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	91,  // 101: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
-	8,   // 102: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	91,  // 103: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	30,  // 104: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	90,  // 105: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	76,  // 106: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	79,  // 107: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	89,  // 108: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	76,  // 109: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	79,  // 110: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	89,  // 111: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	0,   // 112: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	26,  // 113: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	90,  // 114: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	92,  // 115: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	27,  // 116: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 117: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	10,  // 118: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	9,   // 119: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	78,  // 120: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	26,  // 121: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	79,  // 122: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	32,  // 123: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	34,  // 124: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	36,  // 125: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	38,  // 126: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	40,  // 127: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	42,  // 128: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	46,  // 129: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	50,  // 130: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	48,  // 131: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	44,  // 132: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	19,  // 133: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	22,  // 134: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	24,  // 135: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	54,  // 136: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	60,  // 137: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	66,  // 138: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	62,  // 139: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	72,  // 140: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	68,  // 141: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	74,  // 142: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	81,  // 143: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	82,  // 144: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	86,  // 145: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	95,  // 146: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	97,  // 147: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	101, // 148: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	99,  // 149: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	33,  // 150: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	35,  // 151: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	37,  // 152: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	39,  // 153: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	41,  // 154: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	43,  // 155: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	47,  // 156: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	51,  // 157: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	49,  // 158: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	45,  // 159: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	20,  // 160: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	23,  // 161: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	25,  // 162: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	55,  // 163: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	61,  // 164: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	67,  // 165: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	63,  // 166: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	73,  // 167: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	69,  // 168: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	75,  // 169: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	87,  // 170: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	84,  // 171: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	87,  // 172: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	96,  // 173: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	98,  // 174: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	102, // 175: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	100, // 176: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	150, // [150:177] is the sub-list for method output_type
-	123, // [123:150] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	32,  // 19: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	31,  // 20: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	94,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	29,  // 22: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	28,  // 23: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
+	30,  // 24: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	1,   // 25: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
+	3,   // 26: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
+	32,  // 27: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	31,  // 28: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	91,  // 29: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	29,  // 30: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	27,  // 31: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 32: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	77,  // 33: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	27,  // 34: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	80,  // 35: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	77,  // 36: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	27,  // 37: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	80,  // 38: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	26,  // 39: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 40: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 41: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 42: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	32,  // 43: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	27,  // 44: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 45: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	29,  // 46: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	27,  // 47: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 48: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 49: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	27,  // 50: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 51: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	2,   // 52: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
+	53,  // 53: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	54,  // 54: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	57,  // 55: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	58,  // 56: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	26,  // 57: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	59,  // 58: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	59,  // 59: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	60,  // 60: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	26,  // 61: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	77,  // 62: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	65,  // 63: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	80,  // 64: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	2,   // 65: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
+	71,  // 66: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	72,  // 67: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	66,  // 68: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	66,  // 69: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	26,  // 70: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	2,   // 71: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	53,  // 72: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	72,  // 73: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	65,  // 74: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	26,  // 75: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 76: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 77: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	4,   // 78: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	78,  // 79: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	6,   // 80: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	5,   // 81: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	79,  // 82: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	32,  // 83: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	81,  // 84: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	77,  // 85: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	84,  // 86: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	82,  // 87: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	96,  // 88: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	86,  // 89: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	88,  // 90: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	104, // 91: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	7,   // 92: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	97,  // 93: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	81,  // 94: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	77,  // 95: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	95,  // 96: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	80,  // 97: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	89,  // 98: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	90,  // 99: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	14,  // 100: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	11,  // 101: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	92,  // 102: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	8,   // 103: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	92,  // 104: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	31,  // 105: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	91,  // 106: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	77,  // 107: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	80,  // 108: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	90,  // 109: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	77,  // 110: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	80,  // 111: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	90,  // 112: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	0,   // 113: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	26,  // 114: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	91,  // 115: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	93,  // 116: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	27,  // 117: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 118: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	10,  // 119: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	9,   // 120: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	79,  // 121: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	26,  // 122: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	80,  // 123: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	33,  // 124: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	35,  // 125: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	37,  // 126: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	39,  // 127: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	41,  // 128: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	43,  // 129: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	47,  // 130: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	51,  // 131: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	49,  // 132: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	45,  // 133: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	19,  // 134: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	22,  // 135: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	24,  // 136: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	55,  // 137: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	61,  // 138: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	67,  // 139: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	63,  // 140: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	73,  // 141: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	69,  // 142: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	75,  // 143: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	82,  // 144: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	83,  // 145: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	87,  // 146: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	96,  // 147: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	98,  // 148: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	102, // 149: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	100, // 150: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	34,  // 151: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	36,  // 152: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	38,  // 153: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	40,  // 154: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	42,  // 155: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	44,  // 156: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	48,  // 157: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	52,  // 158: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	50,  // 159: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	46,  // 160: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	20,  // 161: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	23,  // 162: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	25,  // 163: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	56,  // 164: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	62,  // 165: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	68,  // 166: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	64,  // 167: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	74,  // 168: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	70,  // 169: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	76,  // 170: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	88,  // 171: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	85,  // 172: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	88,  // 173: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	97,  // 174: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	99,  // 175: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	103, // 176: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	101, // 177: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	151, // [151:178] is the sub-list for method output_type
+	124, // [124:151] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -9160,55 +9242,55 @@ func file_quorate_v1_log_proto_init() {
 		(*AppendStreamResponse_Error)(nil),
 	}
 	file_quorate_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[19].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[35].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[39].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[41].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[21].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[40].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[42].OneofWrappers = []any{
 		(*CursorPlace_Offset)(nil),
 		(*CursorPlace_Oldest)(nil),
 		(*CursorPlace_End)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[43].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[44].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[53].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[57].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[60].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[46].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[49].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[54].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[61].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[68].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[62].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[71].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[79].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[80].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[88].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[85].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[87].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[89].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[92].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[93].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -9217,7 +9299,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   93,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -80,7 +80,16 @@ pub(super) fn text(log: &LogInfo) -> String {
         .map(|label| ("copying", format!("{label:?}; read-only until the copy is finished")));
     let link = mirror(log).map(|link| ("mirror", format!("read-only copy through link {link:?}")));
     let partial = log.partial.then(|| ("partial", "catching up; its cursors may lag".to_owned()));
-    let unusual = [archive, copy, link, partial].into_iter().flatten();
+    let lineage = log.lineage.iter().rev().map(|old| {
+        (
+            "continues",
+            format!(
+                "incarnation {} at offset {} (fork {})",
+                old.incarnation, old.next_offset, old.fork_number
+            ),
+        )
+    });
+    let unusual = [archive, copy, link, partial].into_iter().flatten().chain(lineage);
     let attributes = attributes_of(log).0.into_iter().map(|(name, value)| {
         ("attribute", format!("{}={}", escaped(name.as_bytes()), escaped(value.as_bytes())))
     });

@@ -104,7 +104,8 @@ fn copy_first_piece(source: &Site, copy: &Site) {
             ..LogUpdate::default()
         }];
         let (link, run) = (key.name, started.link.unwrap().run);
-        let mirror = MirrorLogs { link, run, lane: group, sequence: 1, epoch_floor: 0, logs };
+        let mirror =
+            MirrorLogs { link, run, lane: group, sequence: 1, epoch_floor: 0, logs, history: None };
         let mut copier = copy.copier();
         copier.send(CopyRequest { logs: Vec::new(), mirror: Some(mirror) }).await.unwrap();
         copier.flush().await.unwrap();

@@ -7,32 +7,34 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prost::Message;
 use quorate_proto::copy::v1::{
-    CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState, Rows,
+    CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState, Refill, Rows,
 };
 use quorate_state_machine::{
     access::{AUDIT_LOG, Logs},
     change::Touched,
     digest,
     limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
+    lineage::MAX_ANCESTORS,
     outcome::LogDescription,
-    read::{LogRange, StoredBatch},
     store::ReadView,
     topic,
     types::{GroupId, Incarnation, LogIndex, LogName, Offset},
     view::ViewError,
 };
 
-use super::{cursors, handover, ties};
+use super::{
+    cursors, handover, past,
+    probe::KEY_FRAMING_BYTES,
+    rest::{RESPONSE_BYTES, ReadBatches, Rest, change},
+    ties,
+};
 use crate::{
-    api::{errors::ApiError, logs, read, tables},
+    api::{errors::ApiError, logs},
     raft::touched::Journal,
 };
 
-/// A response takes no more once it has this many bytes.
-const RESPONSE_BYTES: usize = 1024 * 1024;
-
-/// Bounds the batches of one change: the fields around tiny batches are larger than the batches.
-const CHANGE_RECORDS: u64 = 16_384;
+/// An export keeps this many bytes of its caller's keys. Further tables get all of their rows.
+const MAX_KEY_BYTES: usize = 16 << 20;
 
 /// What the caller of an export has.
 pub(super) struct Known {
@@ -41,18 +43,18 @@ pub(super) struct Known {
     logs: BTreeMap<LogName, KnownState>,
     /// The caller is a link's runner.
     for_link: bool,
+    follows_forks: bool,
+    /// Of the keys that the caller has sent.
+    key_bytes: usize,
     journal: Journal,
     /// The view of the last cut.
     applied: Option<LogIndex>,
 }
 
+#[derive(Default)]
 struct KnownState {
-    incarnation: Incarnation,
-    start: Offset,
-    next: Offset,
-    fingerprint: u64,
-    /// It is a table whose rows have to be sent, as soon as this group has all of them.
-    lacks_rows: bool,
+    /// Without its name. The rows that it lacks are sent as soon as this group has all of them.
+    log: KnownLog,
     /// The fingerprints of its cursors; `None` if this export has not sent them.
     cursors: Option<BTreeMap<String, u64>>,
 }
@@ -67,9 +69,19 @@ impl Known {
         group: GroupId,
         patterns: Vec<Logs>,
         for_link: bool,
+        follows_forks: bool,
         journal: Journal,
     ) -> Self {
-        Self { group, patterns, for_link, journal, logs: BTreeMap::new(), applied: None }
+        Self {
+            group,
+            patterns,
+            for_link,
+            follows_forks,
+            key_bytes: 0,
+            journal,
+            logs: BTreeMap::new(),
+            applied: None,
+        }
     }
 
     fn matches(&self, name: &LogName) -> bool {
@@ -83,8 +95,8 @@ impl Known {
     }
 
     pub(super) fn add(&mut self, logs: Vec<KnownLog>) -> Result<(), ApiError> {
-        for log in logs {
-            let name = LogName::new(&log.name)?;
+        for mut log in logs {
+            let name = LogName::new(&std::mem::take(&mut log.name))?;
             // A mirror of an earlier release has copies of these logs.
             if self.stays_here(&name) {
                 continue;
@@ -96,16 +108,46 @@ impl Known {
                 let error = ApiError::invalid("more logs are known than a group can have");
                 return Err(error.limited_by("MAX_LOGS_PER_GROUP", MAX_LOGS_PER_GROUP));
             }
-            let (incarnation, next) = (Incarnation(log.incarnation), Offset(log.next_offset));
-            let state = KnownState {
-                incarnation,
-                start: Offset(log.start_offset),
-                next,
-                fingerprint: log.fingerprint,
-                lacks_rows: log.lacks_rows,
-                cursors: None,
-            };
-            self.logs.insert(name, state);
+            if log.lineage.len() > MAX_ANCESTORS {
+                return Err(ApiError::invalid(format!(
+                    "known log {name:?} has too many ancestors"
+                )));
+            }
+            for key in log.keys.iter_mut().flat_map(|written| &mut written.keys) {
+                self.key_bytes += key.len() + KEY_FRAMING_BYTES;
+                // A slice would keep its whole message.
+                *key = bytes::Bytes::copy_from_slice(key);
+            }
+            log.keys.take_if(|_| self.key_bytes > MAX_KEY_BYTES);
+            self.logs.insert(name, KnownState { log, cursors: None });
+        }
+        Ok(())
+    }
+
+    /// Where the caller's copy ends once it follows `log`. `None`: it has to be replaced.
+    fn common_end(
+        &self,
+        view: &ReadView,
+        known: &KnownLog,
+        log: &LogDescription,
+    ) -> Result<Option<Offset>, ViewError> {
+        let next = Offset(known.next_offset);
+        let end = past::agreement(view, known, log)?.map(|end| end.min(next));
+        // Any mirror can take a new incarnation, if its records stay as they are.
+        let is_renamed =
+            self.for_link && end == Some(next) && known.start_offset <= log.start_offset.0;
+        Ok(end.filter(|_| self.follows_forks || is_renamed || known.incarnation == log.shown().0))
+    }
+
+    /// Fails if a log lacks records that the caller has copied from it. It precedes the first cut,
+    /// so that the caller gets no change of any log then.
+    pub(super) fn check(&self, view: &ReadView, read: ReadBatches<'_>) -> Result<(), ApiError> {
+        for (name, KnownState { log: known, .. }) in &self.logs {
+            if let Some(log) = self.wanted(view, view.log(name)?)?.pop_front()
+                && self.common_end(view, known, &log)? == Some(Offset(known.next_offset))
+            {
+                past::check_content(read, known, &log)?;
+            }
         }
         Ok(())
     }
@@ -143,7 +185,7 @@ impl Known {
 
     /// The logs that are exported. A topic's pattern passes over those that are merely named like
     /// its partitions.
-    fn wanted(
+    pub(super) fn wanted(
         &self,
         view: &ReadView,
         logs: impl IntoIterator<Item = LogDescription>,
@@ -163,9 +205,6 @@ impl Known {
     }
 }
 
-/// Returns the first batches of a range in the cut's view, verified, up to a number of bytes.
-type ReadBatches<'a> = &'a dyn Fn(&LogRange, usize) -> Result<Vec<StoredBatch>, ViewError>;
-
 pub(super) struct Cut<'a> {
     /// Gets each log as it is passed.
     known: &'a mut Known,
@@ -182,21 +221,6 @@ pub(super) struct Cut<'a> {
     rest: Option<Rest>,
     /// `None` once it is sent.
     end: Option<CutEnd>,
-}
-
-/// What is still to be sent of a log, in this order.
-struct Rest {
-    log: LogDescription,
-    /// The rows from this offset on that are below `batches`.
-    rows: Option<Offset>,
-    /// The batches from this offset on.
-    batches: Offset,
-    /// That its table is complete.
-    complete: bool,
-}
-
-fn change(name: &LogName, incarnation: Incarnation) -> LogChange {
-    LogChange { name: name.to_string(), incarnation: incarnation.0, ..LogChange::default() }
 }
 
 impl Cut<'_> {
@@ -236,7 +260,10 @@ impl Cut<'_> {
                 && self.is_gone(name, known)?
                 && let Some((name, known)) = self.unseen.pop_first()
             {
-                return Ok(Some(LogChange { deleted: true, ..change(&name, known.incarnation) }));
+                return Ok(Some(LogChange {
+                    deleted: true,
+                    ..change(&name, Incarnation(known.log.incarnation))
+                }));
             }
             let Some(log) = self.page.pop_front() else { return Ok(None) };
             self.compare(log)?;
@@ -246,16 +273,7 @@ impl Cut<'_> {
     /// Whether the first of the caller's unseen logs is not in the view.
     fn is_gone(&self, name: &LogName, known: &KnownState) -> Result<bool, ApiError> {
         let Some(log) = self.page.front().filter(|log| log.name <= *name) else { return Ok(true) };
-        if log.name < *name || known.incarnation == log.shown() {
-            return Ok(false);
-        }
-        // A forced promotion renames a log. A copy without records from after that moment is still valid.
-        let fork = self.view.fork(name)?.filter(|_| self.known.for_link);
-        Ok(!fork.is_some_and(|fork| {
-            (fork.incarnation, fork.promoted) == (known.incarnation, log.shown())
-                && known.next <= fork.next_offset
-                && known.start <= log.start_offset
-        }))
+        Ok(log.name == *name && self.known.common_end(self.view, &known.log, log)?.is_none())
     }
 
     fn fill_page(&mut self) -> Result<(), ApiError> {
@@ -272,14 +290,9 @@ impl Cut<'_> {
     fn compare(&mut self, log: LogDescription) -> Result<(), ApiError> {
         let log = self.view.with_attributes(log)?;
         let known = self.unseen.remove(&log.name);
-        let from = known.as_ref().map_or(Offset(0), |known| known.next);
-        if from > log.next_offset {
-            return Err(ApiError::bad_position(&format!(
-                "the caller has log {:?} up to offset {from}, but here it ends at {}. The cluster \
-                 may have been started from old copies of its disks",
-                log.name, log.next_offset
-            )));
-        }
+        let common = known.as_ref().map(|known| self.known.common_end(self.view, &known.log, &log));
+        let from = common.transpose()?.flatten().unwrap_or_default();
+        past::check_length(&log, from)?;
         let exported = self.view.exported(&log)?;
         let mut cursors = Vec::new();
         for cursor in exported.cursors {
@@ -296,6 +309,7 @@ impl Cut<'_> {
         let prints: BTreeMap<_, _> = prints.collect();
         let mut info = logs::info(self.known.group, &log);
         (info.producers, info.local_incarnation) = (0, 0);
+        let lineage = info.lineage.clone();
         let mut tied = if self.known.for_link { self.view.stored_ties(&log)? } else { Vec::new() };
         tied.retain(|tie| tie.other().is_some_and(|other| self.known.matches(other)));
         let mut state = LogState {
@@ -314,42 +328,52 @@ impl Cut<'_> {
             state.lease_clock_ms = self.view.moment().led_ms;
         }
         let (incarnation, next, fingerprint) = (log.shown(), log.next_offset, state.fingerprint);
-        let lacks_rows = log.table.is_some()
-            && (from < log.start_offset || known.as_ref().is_some_and(|known| known.lacks_rows));
-        let is_incomplete = log.table.as_ref().is_some_and(|table| table.incomplete);
-        let reset = self.with_batches && (lacks_rows || is_incomplete);
-        let sends_rows = reset && !is_incomplete;
-        if reset
-            || known
-                .as_ref()
-                .is_none_or(|known| (known.fingerprint, known.next) != (fingerprint, next))
+        let continues =
+            known.as_ref().map(|known| known.log.incarnation).filter(|old| *old != incarnation.0);
+        let KnownState { log: known, cursors: sent_cursors } = known.unwrap_or_default();
+        let refills = self.known.for_link && self.known.follows_forks;
+        let rest = self.with_batches.then(|| Rest::new(self.view, &log, &known, from, refills));
+        let rest = rest.transpose()?;
+        let rows_from = rest.as_ref().and_then(|rest| rest.rows_from).map(|offset| offset.0);
+        if rows_from.is_some()
+            || rest.as_ref().is_some_and(Rest::has_earlier)
+            || (known.fingerprint, known.next_offset) != (fingerprint, next.0)
         {
-            let continues =
-                known.as_ref().map(|known| known.incarnation.0).filter(|old| *old != incarnation.0);
-            let rows = reset.then(|| Rows { reset, ..Rows::default() });
-            let first =
-                LogChange { state: Some(state), continues, rows, ..change(&log.name, incarnation) };
-            // An earlier export may have been interrupted after the caller skipped records.
-            let was_sent = known.as_ref().is_some_and(|known| known.cursors.is_some());
+            let first = LogChange {
+                state: Some(state),
+                continues,
+                cut_at: (from.0 < known.next_offset).then_some(from.0),
+                rows: rows_from
+                    .filter(|_| !refills)
+                    .map(|_| Rows { reset: true, ..Rows::default() }),
+                refill: rows_from
+                    .filter(|_| refills)
+                    .map(|_| Refill { rows_from, ..Refill::default() }),
+                ..change(&log.name, incarnation)
+            };
+            // An earlier export may have been interrupted after the caller skipped records, or was cut.
+            let forked_at = log.lineage.last().map_or(Offset(0), |last| last.next_offset);
             let unsent = match continues {
                 Some(_) => Offset(0)..next,
-                None if was_sent => from..log.start_offset,
-                None => Offset(0)..log.start_offset,
+                None if sent_cursors.is_some() => from..log.start_offset,
+                None => Offset(0)..log.start_offset.max(forked_at),
             };
-            self.queue(first, cursors, &prints, known.and_then(|known| known.cursors));
+            self.queue(first, cursors, &prints, sent_cursors);
             self.queue_producers(&log, &unsent)?;
         }
-        let state = KnownState {
-            incarnation,
-            start: log.start_offset,
-            next,
+        let after = KnownLog {
+            incarnation: incarnation.0,
+            start_offset: log.start_offset.0,
+            next_offset: next.0,
             fingerprint,
-            lacks_rows: reset && !sends_rows,
-            cursors: Some(prints),
+            lacks_rows: rows_from.is_some() && rest.as_ref().is_some_and(|rest| !rest.complete),
+            rows_copied: rows_from.unwrap_or(0),
+            created_ms: log.created.0,
+            lineage,
+            ..KnownLog::default()
         };
-        self.known.logs.insert(log.name.clone(), state);
-        let (rows, batches) = (sends_rows.then_some(Offset(0)), from.max(log.start_offset));
-        self.rest = self.with_batches.then_some(Rest { log, rows, batches, complete: sends_rows });
+        self.known.logs.insert(log.name, KnownState { log: after, cursors: Some(prints) });
+        self.rest = rest;
         Ok(())
     }
 
@@ -393,35 +417,5 @@ impl Cut<'_> {
             change.cursors.push(cursor);
         }
         self.queued.push_back(change);
-    }
-}
-
-impl Rest {
-    fn next_change(
-        &mut self,
-        view: &ReadView,
-        read: ReadBatches<'_>,
-    ) -> Result<Option<LogChange>, ApiError> {
-        let (log, from) = (&self.log, self.batches);
-        let with = |rows| LogChange { rows: Some(rows), ..change(&log.name, log.shown()) };
-        if let Some(first) = self.rows {
-            let rows = view.rows_by_offset(log, (first, from), (usize::MAX, RESPONSE_BYTES))?;
-            self.rows = rows.last().map(|last| Offset(last.offset.0 + 1));
-            if !rows.is_empty() {
-                let rows = rows.into_iter().map(tables::wire_row).collect::<Result<_, _>>()?;
-                return Ok(Some(with(Rows { rows, ..Rows::default() })));
-            }
-        }
-        if from >= log.next_offset {
-            let complete = std::mem::take(&mut self.complete);
-            return Ok(complete.then(|| with(Rows { complete, ..Rows::default() })));
-        }
-        let to = log.next_offset.min(Offset(from.0.saturating_add(CHANGE_RECORDS)));
-        let batches = read(&LogRange { log: log.incarnation, offsets: from..to }, RESPONSE_BYTES)?;
-        self.batches = batches.last().map(|batch| batch.next_offset()).ok_or_else(|| {
-            ApiError::corrupt(format!("log {:?} lacks its records from offset {from} on", log.name))
-        })?;
-        let batches = batches.into_iter().map(read::whole_batch).collect();
-        Ok(Some(LogChange { batches, ..change(&log.name, log.shown()) }))
     }
 }

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{cut::Known, handover};
+use super::{cut::Known, handover, past, probe};
 use crate::{
     api::{
         access::Credentials,
@@ -118,10 +118,18 @@ impl Export {
         let (group, link) = (links::group(&self.context, open.group)?, link(&open)?);
         let replica = self.context.replicas.get(group)?;
         let journal = replica.group().recent().journal();
-        let mut known = Known::new(group, patterns(&open)?, link.is_some(), journal);
+        let mut known =
+            Known::new(group, patterns(&open)?, link.is_some(), open.follows_forks, journal);
         let opened = self.open(&open, link.as_ref()).await?;
         let layout = opened.layout();
         self.send(&open, ExportResponse { opened: Some(opened), ..Default::default() }).await?;
+        let read_in = |view: &ReadView, range: &LogRange, max_bytes: usize| {
+            let LogRange { log, offsets } = range;
+            let state = replica.group().state();
+            view.batches(*log, offsets.start, offsets.end, max_bytes).or_else(|error| {
+                self.context.repair.read_around(state, view, range, max_bytes, error)
+            })
+        };
         let mut has_cut = false;
         // The journal ends with its replica, even if the group returns to this node.
         while let Some(step) = replica.while_present(next(&mut requests)).await?? {
@@ -134,7 +142,6 @@ impl Export {
                     known.add(logs.logs)?;
                 }
                 Step::Cut(asked) => {
-                    has_cut = true;
                     let view = self.view(group).await?;
                     replica.check_present()?;
                     links::check_splits(&self.context, &view, open.link.as_ref())?;
@@ -142,21 +149,30 @@ impl Export {
                         return Err(ApiError::was_split(group));
                     }
                     let end = self.end(&open, link.as_ref(), &view)?;
+                    let read = |range: &LogRange, max_bytes| read_in(&view, range, max_bytes);
+                    if !std::mem::replace(&mut has_cut, true) {
+                        runtime::in_place(|| known.check(&view, &read))?;
+                    }
+                    let history = Some(past::point_to_wire(group.0, view.history_point()?));
                     let mut cut =
                         runtime::in_place(|| known.cut(&view, !asked.without_batches, end))?;
-                    let state = replica.group().state();
-                    let read = |range: &LogRange, max_bytes| {
-                        let LogRange { log, offsets } = range;
-                        view.batches(*log, offsets.start, offsets.end, max_bytes).or_else(|error| {
-                            self.context.repair.read_around(state, &view, range, max_bytes, error)
-                        })
-                    };
-                    while let Some(response) = runtime::in_place(|| cut.next_response(&read))? {
+                    while let Some(mut response) = runtime::in_place(|| cut.next_response(&read))? {
+                        response.history = history;
                         if !asked.without_batches {
                             handover::check_caller(&open, &response)?;
                         }
                         self.send(&open, response).await?;
                     }
+                }
+                Step::Probe(asked) => {
+                    let view = self.view(group).await?;
+                    if !covers(layout, view.share()) {
+                        return Err(ApiError::was_split(group));
+                    }
+                    let read = |range: &LogRange, max_bytes| read_in(&view, range, max_bytes);
+                    let probed =
+                        runtime::in_place(|| probe::answer(group, &known, &view, &read, &asked))?;
+                    self.send(&open, ExportResponse { probed, ..Default::default() }).await?;
                 }
                 Step::Open(_) | Step::Known(_) => return Err(out_of_order()),
             }
@@ -186,6 +202,7 @@ impl Export {
             check_source(view, link, open.link_term)?;
             let (clock_ms, led_ms) = (view.moment().clock.0, view.moment().led_ms);
             let is_due = view.unconfirmed_ms(link)?.is_some()
+                || view.awaited_copy(link)?.is_some()
                 || self.context.contacts.is_due(group, view, &links::find(view, link)?)?;
             confirm = is_due.then_some(Confirm { log_index: at.index.0, clock_ms, led_ms });
         }
@@ -205,6 +222,7 @@ impl Export {
             }
         }
         let view = self.view(group).await?;
+        open.history.map(|point| past::check_history(&view, point)).transpose()?;
         link.map(|link| check_source(&view, link, open.link_term)).transpose()?;
         let layout = context.replicas.layout();
         if !covers(layout, view.share()) {

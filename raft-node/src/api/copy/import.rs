@@ -13,13 +13,14 @@ use quorate_state_machine::{
     command::{BeginCopy, Command, CopiedBatch, CopyLogs, FinishCopy, LogCopy},
     level::FormatLevel,
     limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES},
+    lineage::Lineage,
     table::Rows,
     types::{Batch, GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
 };
 use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
 
-use super::{cursors, mirror, ties};
+use super::{cursors, mirror, past, ties};
 use crate::{
     api::{
         access::{Authorized, Credentials},
@@ -88,7 +89,13 @@ async fn submit(
         return Ok(submitted);
     }
     let group = one_group(context, request.logs.iter().map(|log| log.name.as_str()))?;
-    let logs = request.logs.into_iter().map(log_copy).collect::<Result<_, _>>()?;
+    let mut logs: Vec<_> = request.logs.into_iter().map(log_copy).collect::<Result<_, _>>()?;
+    if !past::keeps_lineages(context, group).await? {
+        for log in &mut logs {
+            log.begin.iter_mut().for_each(|begin| begin.trimmed_on_request = None);
+            log.finish.iter_mut().for_each(|finish| finish.lineage = Lineage::default());
+        }
+    }
     let command = CopyLogs { logs };
     let level = command.level();
     propose(context, group, caller.asks(command), level).await
@@ -161,6 +168,7 @@ fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
         owner: owner.map(PrincipalName::new).transpose()?,
         table: wire.table.map(tables::limits_of).transpose()?,
         attributes: wire.attributes.map(attributes::copied).transpose()?,
+        trimmed_on_request: wire.trimmed_on_request.map(Offset),
     })
 }
 
@@ -195,5 +203,6 @@ fn finish(wire: wire::FinishCopy) -> Result<FinishCopy, ApiError> {
         fenced: wire.fenced,
         next_claim: wire.next_claim,
         retention: retention::from_wire(wire.retention)?,
+        lineage: past::lineage_from_wire(&wire.lineage)?,
     })
 }

@@ -7,13 +7,14 @@ use quorate_state_machine::{
     cursor::CursorName,
     level::FormatLevel,
     limits::{MAX_LANES, MAX_MIRRORED_LOGS},
-    mirror::Handover,
+    mirror::{Handover, KeptRows, Reshape},
     types::{GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
 };
 
 use super::{
     cursors, handover,
     import::{batch, one_group, rows},
+    past,
 };
 use crate::api::{
     attributes, context::Context, cursors::at_most, errors::ApiError, links, read, retention,
@@ -35,6 +36,10 @@ pub(super) fn command(
         lane: wire.lane,
         sequence: wire.sequence,
         epoch_floor: WriterEpoch(wire.epoch_floor),
+        history: wire
+            .history
+            .filter(|_| level >= FormatLevel::SAFEGUARDS)
+            .map(past::point_from_wire),
         logs: wire.logs.into_iter().map(|log| update(log, level)).collect::<Result<_, _>>()?,
     };
     Ok((group, command))
@@ -45,7 +50,7 @@ fn update(wire: wire::LogUpdate, level: FormatLevel) -> Result<LogUpdate, ApiErr
     let deleted = wire.deleted_cursors.iter().map(|name| CursorName::new(name));
     Ok(LogUpdate {
         name: LogName::new(&wire.name)?,
-        source: wire.state.map(|state| source(state, handover)).transpose()?,
+        source: wire.state.map(|state| source(state, handover, level)).transpose()?,
         continues: wire.continues.map(Incarnation),
         rows: rows(wire.rows)?,
         batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
@@ -53,14 +58,34 @@ fn update(wire: wire::LogUpdate, level: FormatLevel) -> Result<LogUpdate, ApiErr
         cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
         deleted_cursors: deleted.collect::<Result<_, _>>()?,
         partial: wire.partial,
+        reshape: reshape(wire.cut_at, wire.refill.unwrap_or_default())?,
     })
 }
 
-fn source(state: wire::LogState, handover: Handover) -> Result<SourceLog, ApiError> {
+fn reshape(cut_at: Option<u64>, refill: wire::Refill) -> Result<Reshape, ApiError> {
+    let kept = refill.kept.into_iter().map(|kept| KeptRows {
+        range: Offset(kept.from_offset)..Offset(kept.to_offset),
+        offsets: kept.offsets.into_iter().map(Offset).collect(),
+    });
+    Ok(Reshape {
+        cut_at: cut_at.map(Offset),
+        rows_from: refill.rows_from.map(Offset),
+        earlier: refill.earlier.into_iter().map(batch).collect::<Result<_, _>>()?,
+        kept: kept.collect(),
+    })
+}
+
+fn source(
+    state: wire::LogState,
+    handover: Handover,
+    level: FormatLevel,
+) -> Result<SourceLog, ApiError> {
     let info = state.info.ok_or_else(|| ApiError::invalid("a log's state has no `info`"))?;
     let limits = info.table.map(|table| table.limits.unwrap_or_default());
     let is_empty = info.start_offset == info.next_offset;
     let owner = Some(state.owner.as_str()).filter(|owner| !owner.is_empty());
+    let keeps_lineage = level >= FormatLevel::SAFEGUARDS;
+    let ancestors = if keeps_lineage { &info.lineage[..] } else { &[] };
     Ok(SourceLog {
         incarnation: Incarnation(info.incarnation),
         start: Offset(info.start_offset),
@@ -69,6 +94,8 @@ fn source(state: wire::LogState, handover: Handover) -> Result<SourceLog, ApiErr
         trimmed_timestamp: TimestampMs(if is_empty { info.last_timestamp_ms } else { 0 }),
         writer_epoch: info.writer_epoch.map(WriterEpoch),
         handover,
+        lineage: past::lineage_from_wire(ancestors)?,
+        relayed: keeps_lineage && !info.mirror.is_empty(),
         next_claim: state.next_claim,
         read_level: read::read_level(info.read_level)?,
         retention: retention::from_wire(info.retention)?,

@@ -1,6 +1,8 @@
 //! The service for archivers, restores and mirrors.
 //!
 //! - `export`: the conversation of `Export`; `cut`: the difference between a caller's logs and a view.
+//! - `past`: how a caller's past relates to this group's; `rest`: the rows and batches that it lacks.
+//! - `probe`: questions about single logs.
 //! - `import`: `Copy`; `mirror`: a mirror's requests on it.
 //! - `cursors`, `ties`, `handover`: those on the wire, in both directions.
 //! - `archive`: archivers' reports, and the setting for reads from an archive.
@@ -11,6 +13,9 @@ mod export;
 mod handover;
 mod import;
 mod mirror;
+pub(super) mod past;
+mod probe;
+mod rest;
 mod ties;
 
 use std::sync::Arc;

@@ -88,8 +88,7 @@ fn send(
             if last {
                 return;
             }
-            let source =
-                Source::memory(&context, &replica, log.incarnation).with_state(&state, &log);
+            let source = Source::memory(&context, &replica, &log).with_state(&state, &log);
             let batches = match futures::poll!(pin!(last_call.over())) {
                 Poll::Ready(()) => Err(ApiError::shutting_down()),
                 Poll::Pending => cursor.step(source).map(|batches| batches.expect(COMPLETE)),
@@ -169,15 +168,14 @@ async fn begin(
     };
     // Most reads of new records are one message from memory. Errors are left to the view.
     let from_memory = |shown: &Provenance, log: &LogDescription| {
-        let (whole, cursor) =
-            first(Source::memory(context, &replica, log.incarnation), shown, log).ok()??;
+        let (whole, cursor) = first(Source::memory(context, &replica, log), shown, log).ok()??;
         cursor.done().then_some(whole)
     };
     let (view, log) = match find(context, query, deadline, from_memory).await? {
         Found::Answer(whole) => return Ok(Begun::Local(whole, None)),
         Found::View(view, log) => (view, log),
     };
-    let source = Source::memory(context, &replica, log.incarnation).with_state(&view.state, &log);
+    let source = Source::memory(context, &replica, &log).with_state(&view.state, &log);
     if let Some(start) = start_in_archive(&log, request.from, source)? {
         return Ok(Begun::Archived(Box::new(log), start));
     }

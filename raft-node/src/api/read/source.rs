@@ -23,6 +23,7 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
     incarnation: Incarnation,
+    shown: Incarnation,
     group: &'a GroupState,
     repair: &'a Repair,
     state: Option<(&'a ReadView, &'a LogDescription)>,
@@ -30,13 +31,16 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn memory(
-        context: &'a Context,
-        replica: &'a Replica,
-        incarnation: Incarnation,
-    ) -> Self {
+    pub(super) fn memory(context: &'a Context, replica: &'a Replica, log: &LogDescription) -> Self {
         let group = replica.group().state();
-        Self { incarnation, group, repair: &context.repair, state: None, metrics: &context.metrics }
+        Self {
+            incarnation: log.incarnation,
+            shown: log.shown(),
+            group,
+            repair: &context.repair,
+            state: None,
+            metrics: &context.metrics,
+        }
     }
 
     /// `log` is the description in `state`.
@@ -110,7 +114,10 @@ impl<'a> Source<'a> {
         to: Offset,
         max_bytes: usize,
     ) -> Result<Option<Vec<StoredBatch>>, ApiError> {
-        if let Some(batches) = self.group.recent().batches(self.incarnation, from, to, max_bytes) {
+        let recent = self.group.recent();
+        if let Some(batches) =
+            recent.batches_shown_as(self.incarnation, self.shown, from..to, max_bytes)
+        {
             self.metrics.batches_read("memory", batches.len());
             return Ok(Some(batches));
         }

@@ -76,7 +76,7 @@ pub(in crate::api) async fn tail(
         check_is_table(&log)?;
     }
     let replica = context.replicas.get(group)?;
-    let source = Source::memory(&context, &replica, log.incarnation).with_state(&view.state, &log);
+    let source = Source::memory(&context, &replica, &log).with_state(&view.state, &log);
     let Opened { view, log, from, archived } = match start_in_archive(&log, request.from, source)? {
         Some(start) => {
             drop(view);
@@ -194,7 +194,9 @@ impl Tail {
                 then
             };
             if then.is_none() && !view_again {
-                then = Some(self.follow(&mut following, &mut cursor, changes, last_header).await?);
+                then = Some(
+                    self.follow(&log, &mut following, &mut cursor, changes, last_header).await?,
+                );
             }
             match then {
                 Some(Then::End) => return Ok(()),
@@ -288,7 +290,7 @@ impl Tail {
     ) -> Result<Option<Then>, ApiError> {
         while header_due || !cursor.done() {
             self.check_running()?;
-            let source = Source::memory(&self.context, &self.replica, log.incarnation);
+            let source = Source::memory(&self.context, &self.replica, log);
             let batches = self.step(cursor, source.with_state(&view.state, log))?.expect(COMPLETE);
             // Made after its records were read.
             let header =
@@ -310,6 +312,7 @@ impl Tail {
     /// final, so it is sent at once. Only the periodic header has to satisfy the requested level.
     async fn follow(
         &self,
+        log: &LogDescription,
         following: &mut Following,
         cursor: &mut Cursor,
         changes: u64,
@@ -335,7 +338,7 @@ impl Tail {
             cursor.end = cursor.end.max(head.next);
             while !cursor.done() {
                 self.check_running()?;
-                let source = Source::memory(&self.context, &self.replica, following.incarnation());
+                let source = Source::memory(&self.context, &self.replica, log);
                 let Some(batches) = self.step(cursor, source)? else {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
                 };

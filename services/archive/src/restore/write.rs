@@ -93,6 +93,7 @@ impl Writer<'_> {
                 owner: log.owner.clone(),
                 table: table_limits(log),
                 attributes: log.info.attributes.clone(),
+                trimmed_on_request: None,
             };
             let part =
                 self.packer.reserve(&log.name, begin.encoded_len()).await.map_err(refused)?;
@@ -256,6 +257,7 @@ impl Writer<'_> {
                 fenced: log.info.writer_epoch.is_some(),
                 next_claim: log.next_claim,
                 retention: log.info.retention.filter(|_| plan.resume_retention),
+                lineage: Vec::new(),
             };
             let part = self.packer.reserve(&log.name, finish.encoded_len()).await;
             part.map_err(refused)?.finish = Some(finish);

@@ -39,6 +39,17 @@ pub struct LogView<'a> {
     /// Values by name. Left out if the log has none.
     #[serde(skip_serializing_if = "Attributes::is_empty")]
     attributes: Attributes,
+    /// The incarnations that it continues, oldest first. Left out if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lineage: Vec<AncestorView>,
+}
+
+/// The log has the records of that incarnation below `next_offset`.
+#[derive(Serialize)]
+struct AncestorView {
+    incarnation: u64,
+    next_offset: u64,
+    fork_number: u32,
 }
 
 /// The size and the limits of a table.
@@ -78,6 +89,10 @@ impl TableView {
 
 impl<'a> LogView<'a> {
     pub fn of(log: &'a LogInfo) -> Self {
+        let ancestor =
+            |&wire::Ancestor { incarnation, next_offset, fork_number }: &wire::Ancestor| {
+                AncestorView { incarnation, next_offset, fork_number }
+            };
         Self {
             name: &log.name,
             group: log.group,
@@ -98,6 +113,7 @@ impl<'a> LogView<'a> {
             partial: log.partial,
             table: TableView::of(log),
             attributes: attributes_of(log).0,
+            lineage: log.lineage.iter().map(ancestor).collect(),
         }
     }
 }

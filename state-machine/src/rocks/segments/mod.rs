@@ -27,7 +27,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-pub(super) use self::spans::OpenSpans;
+pub(super) use self::spans::{OpenSpans, shortened};
 use super::{Store, StoreError, error, view::Live};
 use crate::store::{LogSegment, SegmentFiles, segment_files::path_in, segment_named};
 

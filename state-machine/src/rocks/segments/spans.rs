@@ -1,7 +1,7 @@
 //! The index from segments to batches. A *span* is a run of one log's batches, some of which are in one segment.
 //!
-//! Every pointer is written together with a span that covers it. Logs lose batches only at their start, so a log's row
-//! tells how much of a span is left.
+//! Every pointer is written together with a span that covers it. A log's row tells how much of a span is left after
+//! trims. The rare cut of a mirror's copy shortens the spans themselves.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -16,7 +16,7 @@ use crate::{
     store::{Logged, Pointer},
     types::{Incarnation, Offset},
     values::{GroupMeta, LogMeta},
-    view::{View, ViewError},
+    view::{View, ViewError, Write, Writes},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +71,13 @@ impl Span {
 pub(in crate::rocks) struct OpenSpans(BTreeMap<Incarnation, Span>);
 
 impl OpenSpans {
+    /// Ends the span of a log if `write` cuts it, because its next batch has an earlier offset.
+    pub(in crate::rocks) fn follow(&mut self, write: &Write) {
+        if let Some((log, _)) = cut_by(write) {
+            self.0.remove(&log);
+        }
+    }
+
     /// The rows to write instead of the row of a batch: a pointer and its span. `None` unless it is in a linked segment.
     pub(in crate::rocks) fn point(
         &mut self,
@@ -109,6 +116,39 @@ impl OpenSpans {
         span.bytes += bytes;
         Some([(key.clone(), pointer.row(header)), span.encode()])
     }
+}
+
+/// The log and the offset, if `write` deletes the last batches of a log that stays.
+fn cut_by(write: &Write) -> Option<(Incarnation, Offset)> {
+    let Write::DeleteRange(from, to) = write else { return None };
+    let mut numbers = Input(from.strip_prefix(&[BATCH])?);
+    let log = Incarnation(numbers.u64_be().ok()?);
+    let offset = Offset(numbers.u64_be().ok()?);
+    (*to == keys::after_incarnation(BATCH, log)).then_some((log, offset))
+}
+
+/// The changes of the stored spans that let a sweep free the batches which `writes` cut off.
+pub(in crate::rocks) fn shortened(view: &impl View, writes: &Writes) -> Result<Writes, ViewError> {
+    let cuts: BTreeMap<Incarnation, Offset> = writes.0.iter().filter_map(cut_by).collect();
+    let mut changes = Writes::default();
+    if cuts.is_empty() {
+        return Ok(changes);
+    }
+    try_scan(view, range([]), |key, row| {
+        let span = Span::decode(key, row).map_err(ViewError::damaged("a span's row"))?;
+        match cuts.get(&span.log) {
+            Some(end) if *end <= span.first => changes.delete(Key::from_slice(key)),
+            Some(end) if *end <= span.last => {
+                let share = (end.0 - span.first.0) as f64 / (span.last.0 - span.first.0 + 1) as f64;
+                let bytes = (span.bytes as f64 * share) as u64;
+                let (key, row) = Span { last: Offset(end.0 - 1), bytes, ..span }.encode();
+                changes.put(key, row);
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(changes)
 }
 
 /// The keys of the spans that begin with `numbers`: from (inclusive) and to (exclusive).

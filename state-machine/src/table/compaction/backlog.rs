@@ -13,7 +13,7 @@ use crate::{
     apply::Session,
     batch,
     table::{Limits, Row, Table, store},
-    types::{Offset, TimestampMs},
+    types::{Incarnation, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -104,19 +104,30 @@ pub(super) fn take<V: View>(
     let Some(due) = table.due_backlog() else { return Ok(()) };
     let offsets = due.start..to.clamp(due.start, due.end);
     for row in rows.iter().filter(|row| offsets.contains(&row.offset)) {
-        if store::has_offset(session, of, row.offset)? {
-            continue;
-        }
-        match store::row(session, of, &row.key)? {
-            Some(later) if later.offset >= row.offset => {
-                if table.is_topic() {
-                    let replaced = Replaced { row: row.clone(), successor: later.offset };
-                    replaced.keep(session, of, table.state_mut())?;
-                }
-            }
-            earlier => store::replace(session, (of, table), earlier.as_ref(), Some(row))?,
-        }
+        insert(session, of, table, row)?;
     }
     table.state_mut().backlog.start = offsets.end;
     Ok(())
+}
+
+/// Stores a row that may be older than the current one of its key.
+pub(super) fn insert<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    table: &mut Table,
+    row: &Row,
+) -> Result<(), ViewError> {
+    if store::has_offset(session, of, row.offset)? {
+        return Ok(());
+    }
+    match store::row(session, of, &row.key)? {
+        Some(later) if later.offset >= row.offset => {
+            if table.is_topic() {
+                let replaced = Replaced { row: row.clone(), successor: later.offset };
+                replaced.keep(session, of, table.state_mut())?;
+            }
+            Ok(())
+        }
+        earlier => store::replace(session, (of, table), earlier.as_ref(), Some(row)),
+    }
 }

@@ -14,6 +14,7 @@
 //! - `replaced`: the replaced rows; `page`: reading them together with the current rows.
 //! - `backlog`: records that have no rows yet, after a change of the policy.
 //! - `schedule`: when work is due; `sweep`: removing rows in bounded steps.
+//! - `rewind`: the rows of a mirror's copy that is cut or refilled.
 //! - `commands`: changing the policy, and the step that the leader proposes.
 
 pub(crate) mod backlog;
@@ -21,6 +22,7 @@ pub(crate) mod commands;
 pub(crate) mod page;
 mod policy;
 pub(crate) mod replaced;
+pub(crate) mod rewind;
 pub(crate) mod schedule;
 mod state;
 mod sweep;

@@ -106,20 +106,51 @@ pub(super) fn remove_before<V: View>(
         if removed == COMPACTION_STEP_ROWS || bytes >= COMPACTION_STEP_BYTES {
             return Ok(false);
         }
-        let offset = offset.map_err(ViewError::damaged("the list of replaced rows"))?;
-        let key = keys::replaced_row(of, offset);
-        let stored = Pending::new(session, of).get(&key)?.ok_or(Malformed("it is missing"));
-        let old = stored.and_then(|stored| Replaced::decode(&stored));
-        let old = old.map_err(ViewError::damaged("a replaced row"))?;
-        session.set_row(key, None);
-        session.set_row(keys::successor(of, old.successor, offset), None);
-        state.replaced = state.replaced.checked_sub(1).ok_or_else(miscounted)?;
-        state.replaced_digest = state.replaced_digest.wrapping_sub(old.hash());
+        let old = remove(session, of, state, offset)?;
         state.first_successor = old.successor;
         bytes += old.row.record.len();
     }
     state.first_successor = start;
     Ok(true)
+}
+
+/// Removes and returns the rows whose successors are at `end` or later.
+pub(super) fn take_from<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    state: &mut Compaction,
+    end: Offset,
+) -> Result<Vec<Row>, ViewError> {
+    let from = keys::successor(of, end, Offset(0));
+    let to = keys::after_incarnation(keys::SUCCESSOR, of);
+    let mut offsets = Vec::new();
+    Pending::new(session, of).scan(&from, &to, &mut |key, _| {
+        offsets.push(keys::parse_successor(key));
+        Continue(())
+    })?;
+    offsets
+        .into_iter()
+        .map(|offset| remove(session, of, state, offset).map(|old| old.row))
+        .collect()
+}
+
+/// Removes the row that an entry of the list by successor names.
+fn remove<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    state: &mut Compaction,
+    offset: Result<Offset, Malformed>,
+) -> Result<Replaced, ViewError> {
+    let offset = offset.map_err(ViewError::damaged("the list of replaced rows"))?;
+    let key = keys::replaced_row(of, offset);
+    let stored = Pending::new(session, of).get(&key)?.ok_or(Malformed("it is missing"));
+    let old = stored.and_then(|stored| Replaced::decode(&stored));
+    let old = old.map_err(ViewError::damaged("a replaced row"))?;
+    session.set_row(key, None);
+    session.set_row(keys::successor(of, old.successor, offset), None);
+    state.replaced = state.replaced.checked_sub(1).ok_or_else(miscounted)?;
+    state.replaced_digest = state.replaced_digest.wrapping_sub(old.hash());
+    Ok(old)
 }
 
 fn miscounted() -> ViewError {

@@ -195,6 +195,7 @@ mod tests {
             mirroring: Default::default(),
             table: None,
             attributes_version: 0,
+            lineage: Default::default(),
             attributes: None,
         }
     }

@@ -119,7 +119,7 @@ impl Read {
                 error.decided_by(header(context, *group, &view.provenance, Some(log)))
             });
         }
-        let source = Source::memory(context, replica, log.incarnation).with_state(&view.state, log);
+        let source = Source::memory(context, replica, log).with_state(&view.state, log);
         Ok(cursor.step(source)?.expect(COMPLETE))
     }
 }

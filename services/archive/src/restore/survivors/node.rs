@@ -122,6 +122,7 @@ impl Node {
                         fingerprint: state.fingerprint,
                         start_offset: info.start_offset,
                         lacks_rows: false,
+                        ..Default::default()
                     });
                     let log = Log {
                         owner: state.owner,
