@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, value_parser};
+use quorate_kit::consistency::{Consistency, parse_consistency};
 
 use crate::brokers::Address;
 
@@ -20,6 +21,11 @@ pub struct KafkaArgs {
     #[arg(long, value_name = "N", requires = "kafka", help_heading = "Kafka")]
     #[arg(value_parser = value_parser!(i32).range(0..))]
     pub(crate) broker_id: Option<i32>,
+    /// How fresh a mirror's copies must be for Kafka clients. With bounded:TIME (bounded:10m) or
+    /// eventual, they can read while the link is down [default: linearizable]
+    #[arg(long, value_name = "LEVEL", requires = "kafka", help_heading = "Kafka")]
+    #[arg(value_parser = parse_consistency)]
+    pub(crate) mirror_consistency: Option<Consistency>,
     /// Use TLS, with this certificate (PEM); quorate cert client NAME --address HOST issues one
     #[arg(long, value_name = "FILE", requires_all = ["kafka", "kafka_key"], help_heading = "Kafka")]
     pub(crate) kafka_certificate: Option<PathBuf>,

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use parking_lot::Mutex;
-use quorate_client::Client;
+use quorate_client::{Client, Level};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
@@ -13,7 +13,8 @@ use crate::{
     produce::Producers,
     report::Reporter,
     security::Callers,
-    topics::{Topics, Upgrades},
+    sites::Sites,
+    topics::{Announced, Topics, Upgrades},
 };
 
 /// Everything that connections share.
@@ -22,10 +23,14 @@ pub(crate) struct Gateway {
     pub own: Client,
     /// Identifies the cluster to Kafka's clients.
     pub cluster_id: String,
+    pub sites: Sites,
+    /// The level at which a mirror's copies are read.
+    pub mirror_level: Level,
     pub reporter: Reporter,
     pub callers: Callers,
     pub brokers: Brokers,
     pub topics: Topics,
+    pub announced: Announced,
     pub upgrades: Upgrades,
     pub producers: Producers,
     pub fetcher: Fetcher,

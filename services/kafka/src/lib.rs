@@ -8,6 +8,7 @@
 //! | `dispatch`, `call`, `refusal` | from a request to its handler; what handlers get, and how they refuse |
 //! | `report` | lines for the operator |
 //! | `security` | TLS, SASL, and as whom the gateway calls the cluster |
+//! | `sites` | which of several sites has the gateways' own logs |
 //! | `brokers` | which gateways are alive, and which one has a partition or a group |
 //! | `topics` | topics as logs: metadata, creation, deletion and settings |
 //! | `codec` | Kafka's record batches, both ways |
@@ -27,6 +28,7 @@ mod refusal;
 mod report;
 mod security;
 mod server;
+mod sites;
 mod topics;
 mod wire;
 

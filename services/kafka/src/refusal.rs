@@ -46,6 +46,8 @@ impl From<Error> for Refusal {
             Kind::SequenceGap | Kind::SequenceReused => Kafka::OutOfOrderSequenceNumber,
             Kind::ProducerUnknown => Kafka::UnknownProducerId,
             Kind::ProducerFenced => Kafka::InvalidProducerEpoch,
+            // No site writes while a switch is under way.
+            Kind::ReadOnly if error.is_retryable() => Kafka::RequestTimedOut,
             Kind::Fenced
             | Kind::LogFull
             | Kind::TableFull

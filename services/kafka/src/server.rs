@@ -4,7 +4,7 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::LocalBoxFuture;
-use quorate_client::{Client, ErrorKind, WhoAmIResponse};
+use quorate_client::{Client, ErrorKind, Level, WhoAmIResponse};
 use quorate_kit::{
     exit::{Failure, interrupt},
     options::Global,
@@ -25,6 +25,7 @@ use crate::{
     groups,
     report::Reporter,
     security::{Callers, Tls},
+    sites::{Origin, Sites},
     wire::{Budget, Closed},
 };
 
@@ -68,16 +69,20 @@ pub fn run<'a>(
         let tls = Tls::open(args, global, &advertised.host)?.map(Arc::new);
         let own = sdk::listening_client(global, |_| {})?;
         let mut interrupted = std::pin::pin!(interrupt());
-        let (who, brokers) = tokio::select! {
+        let Joined { who, sites, origin, brokers } = tokio::select! {
             joined = join(&own, (address, &advertised), args.broker_id, output) => joined?,
             failure = &mut interrupted => return Err(failure),
         };
-        let broker_id = brokers.me().id;
+        let broker_id = brokers.own_id();
+        let callers = Callers::new(&global.with_first_site(origin.site));
         let gateway = Arc::new(Gateway {
-            own,
-            cluster_id: URL_SAFE_NO_PAD.encode(&who.cluster_id),
+            own: if sites.are_several() { callers.own()? } else { own },
+            sites,
+            mirror_level: args.mirror_consistency.map_or(Level::Linearizable, Level::from),
+            announced: Default::default(),
+            cluster_id: URL_SAFE_NO_PAD.encode(&origin.cluster_id),
             reporter: Reporter::new(output),
-            callers: Callers::new(global),
+            callers,
             brokers,
             topics: Default::default(),
             upgrades: Default::default(),
@@ -103,9 +108,8 @@ pub fn run<'a>(
         };
         tokio::select! {
             never = accept(listener, tls.as_ref(), &shared) => match never {},
-            never = gateway.brokers.maintain(&gateway.reporter) => match never {},
+            never = coordinate(&gateway) => match never {},
             never = reloading => match never {},
-            () = groups::run(gateway.clone()) => {}
             _ = interrupted => {}
         }
         tokio::select! {
@@ -115,21 +119,47 @@ pub fn run<'a>(
     })
 }
 
+/// Keeps the lease and coordinates groups, at one home after the other.
+async fn coordinate(gateway: &Arc<Gateway>) -> Infallible {
+    loop {
+        tokio::select! {
+            never = gateway.brokers.maintain(&gateway.reporter) => match never {},
+            () = groups::run(gateway.clone()) => {}
+            () = gateway.sites.moves() => {}
+        }
+        gateway.report("moving the broker and its groups to the site that writes");
+        gateway.groups.unload();
+        gateway.brokers.move_to(gateway.sites.client(gateway.sites.home()));
+    }
+}
+
+struct Joined {
+    who: WhoAmIResponse,
+    sites: Sites,
+    origin: Origin,
+    brokers: Brokers,
+}
+
 /// Registers the gateway as a broker. Waits for a cluster that is down or still being upgraded.
 async fn join(
     own: &Client,
     addresses: (SocketAddr, &Address),
     id: Option<i32>,
     output: Output,
-) -> Result<(WhoAmIResponse, Brokers), Failure> {
+) -> Result<Joined, Failure> {
     let (mut said, mut taken_since) = (String::new(), None);
     loop {
-        let joined =
-            async { Ok((own.who_am_i().await?, Brokers::join(own, addresses, id).await?)) };
+        let joined = async {
+            let (sites, origin) = Sites::find(own).await?;
+            let home = sites.client(sites.home());
+            let who = home.who_am_i().await?;
+            let brokers = Brokers::join(home, addresses, id).await?;
+            Ok(brokers.map(|brokers| Joined { who, sites, origin, brokers }))
+        };
         let joined: Result<_, quorate_client::Error> = joined.await;
         let waiting = match joined {
-            Ok((who, Ok(brokers))) => return Ok((who, brokers)),
-            Ok((_, Err(id))) => {
+            Ok(Ok(joined)) => return Ok(joined),
+            Ok(Err(id)) => {
                 if taken_since.get_or_insert_with(Instant::now).elapsed() > ID_FREE_WITHIN {
                     return Err(Failure::refused(format!("a running gateway is broker {id}"))
                         .advise("give each gateway its own --advertise and its own --broker-id"));

@@ -1,7 +1,12 @@
 //! A gateway is alive while it holds the claim on the cursor of `_kafka/brokers` that is named after its id. The
 //! cursor's state is its address.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use quorate_client::{
@@ -13,7 +18,7 @@ use tokio::time;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::{Address, Broker, Brokers, outage::Outage};
-use crate::report::Reporter;
+use crate::{report::Reporter, sites::MOVE_WITHIN};
 
 const LOG: &str = "_kafka/brokers";
 const LEASE: Duration = Duration::from_secs(6);
@@ -60,7 +65,8 @@ fn choose_id(cursors: &[CursorInfo], address: &str) -> i32 {
 }
 
 pub(super) struct Lease {
-    client: Client,
+    /// Calls the site that has the leases.
+    client: Mutex<Client>,
     address: String,
     options: ClaimOptions,
     /// The claim, and the boot time until which it is certainly live.
@@ -69,6 +75,10 @@ pub(super) struct Lease {
 }
 
 impl Lease {
+    fn client(&self) -> Client {
+        self.client.lock().clone()
+    }
+
     pub fn is_live(&self) -> bool {
         self.lasts(Duration::ZERO)
     }
@@ -86,7 +96,7 @@ impl Lease {
     /// Whether the cluster serves other groups, but not that of the leases.
     async fn is_group_missing(&self) -> Result<bool, Error> {
         let newest = Consistency::linearizable();
-        let page = self.client.list_available_logs(LOG, 1, None, &newest).await?;
+        let page = self.client().list_available_logs(LOG, 1, None, &newest).await?;
         Ok(!page.missing_groups.is_empty() && page.logs.iter().all(|log| log.name != LOG))
     }
 
@@ -117,10 +127,10 @@ impl Lease {
     /// Takes or renews the lease on `id`. `false`: another gateway has it.
     async fn renew(&self, id: i32) -> Result<bool, Error> {
         let (cursor, asked) = (id.to_string(), boot_time());
-        let mut claimed = self.client.claim(LOG, &cursor, &self.options).await;
+        let mut claimed = self.client().claim(LOG, &cursor, &self.options).await;
         if claimed.as_ref().is_err_and(|error| error.kind() == ErrorKind::LogNotFound) {
-            create_log(&self.client).await?;
-            claimed = self.client.claim(LOG, &cursor, &self.options).await;
+            create_log(&self.client()).await?;
+            claimed = self.client().claim(LOG, &cursor, &self.options).await;
         }
         let claimed = claimed?;
         let Some(claim) = claimed.claim else {
@@ -131,7 +141,7 @@ impl Lease {
         let held = Acknowledgement { log, cursor, claim, incarnation, ..Default::default() };
         if claimed.state != self.address.as_bytes() {
             let state = Some(self.address.clone().into());
-            self.client.acknowledge(&Acknowledgement { state, ..held.clone() }).await?;
+            self.client().acknowledge(&Acknowledgement { state, ..held.clone() }).await?;
         }
         *self.held.lock() = Some((held, asked + RELIABLE));
         self.outage.lock().end();
@@ -170,7 +180,7 @@ impl Brokers {
             create: Some((CursorMode::Ordered, CursorPlace::Oldest)),
             ..ClaimOptions::default()
         };
-        let client = client.with_timeout(RELIABLE);
+        let client = Mutex::new(client.with_timeout(RELIABLE));
         let lease = Lease {
             client,
             address: text,
@@ -182,14 +192,50 @@ impl Brokers {
             return Ok(Err(id));
         }
         let me = Broker { id, host: address.host.clone(), port: address.port };
-        let brokers = Self { live: Mutex::new(Arc::new(vec![me.clone()])), me, lease };
+        let brokers = Self {
+            live: Mutex::new(Arc::new(vec![me])),
+            id: id.into(),
+            moved: Mutex::default(),
+            lease,
+        };
         brokers.list().await?;
         Ok(Ok(brokers))
     }
 
+    /// Turns to another site. The lease at the old one expires, and [`Self::maintain`] takes one here.
+    pub fn move_to(&self, site: &Client) {
+        *self.lease.client.lock() = site.with_timeout(RELIABLE);
+        *self.moved.lock() = Some(time::Instant::now());
+    }
+
+    /// Renews the lease. At a new site, another gateway may have been using this one's id.
+    async fn renew(&self) -> Result<bool, Error> {
+        let is_renewed = self.lease.renew(self.own_id()).await?;
+        if is_renewed || self.moved.lock().is_none() {
+            return Ok(is_renewed);
+        }
+        let id = choose_id(&self.lease.client().cursors(LOG).await?, &self.lease.address);
+        let is_taken = self.lease.renew(id).await?;
+        if is_taken {
+            self.id.store(id, Ordering::Relaxed);
+        }
+        Ok(is_taken)
+    }
+
     async fn list(&self) -> Result<(), Error> {
-        let cursors = self.lease.client.cursors(LOG).await?;
+        let cursors = self.lease.client().cursors(LOG).await?;
         let mut live: Vec<Broker> = cursors.iter().filter_map(live_broker).collect();
+        // The other gateways are on their way here, and keep their partitions and groups meanwhile.
+        if self.moved.lock().is_some_and(|moved| moved.elapsed() < MOVE_WITHIN) {
+            for old in self.live().iter() {
+                let replaces = |new: &Broker| {
+                    new.id == old.id || (new.host == old.host && new.port == old.port)
+                };
+                if !live.iter().any(replaces) {
+                    live.push(old.clone());
+                }
+            }
+        }
         live.sort_by_key(|broker| broker.id);
         if !live.is_empty() {
             *self.live.lock() = Arc::new(live);
@@ -202,13 +248,12 @@ impl Brokers {
         let renewing = async {
             let mut was_renewed = true;
             loop {
-                time::sleep(if was_renewed { RENEW_EVERY } else { LIST_EVERY }).await;
-                let problem = match self.lease.renew(self.me.id).await {
+                let problem = match self.renew().await {
                     Ok(true) => None,
                     Ok(false) => Some("another gateway has taken its id".to_owned()),
                     Err(error) => Some(error.to_string()),
                 };
-                let id = self.me.id;
+                let id = self.own_id();
                 match (&problem, was_renewed) {
                     (Some(why), true) => {
                         reporter.report(&format!("broker {id} can't renew its lease: {why}"));
@@ -217,6 +262,7 @@ impl Brokers {
                     _ => {}
                 }
                 was_renewed = problem.is_none();
+                time::sleep(if was_renewed { RENEW_EVERY } else { LIST_EVERY }).await;
             }
         };
         let listing = async {
@@ -236,7 +282,7 @@ impl Brokers {
     /// Ends the lease, so that the other gateways take over without waiting for it.
     pub async fn leave(&self) -> Result<(), Error> {
         let Some((held, _)) = self.lease.held.lock().take() else { return Ok(()) };
-        self.lease.client.acknowledge(&Acknowledgement { release: true, ..held }).await.map(drop)
+        self.lease.client().acknowledge(&Acknowledgement { release: true, ..held }).await.map(drop)
     }
 }
 

@@ -4,9 +4,17 @@
 mod lease;
 mod outage;
 
-use std::{fmt, str::FromStr, sync::Arc};
+use std::{
+    fmt,
+    str::FromStr,
+    sync::{
+        Arc,
+        atomic::{AtomicI32, Ordering},
+    },
+};
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::lease::Lease;
@@ -60,14 +68,16 @@ pub(crate) struct Broker {
 }
 
 pub(crate) struct Brokers {
-    me: Broker,
+    id: AtomicI32,
+    /// When the gateway last moved to another site.
+    moved: Mutex<Option<Instant>>,
     lease: Lease,
     live: Mutex<Arc<Vec<Broker>>>,
 }
 
 impl Brokers {
-    pub fn me(&self) -> &Broker {
-        &self.me
+    pub fn own_id(&self) -> i32 {
+        self.id.load(Ordering::Relaxed)
     }
 
     /// Sorted by id, and never empty.

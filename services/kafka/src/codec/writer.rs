@@ -13,6 +13,8 @@ use super::{
 pub(crate) struct BatchWriter<'a> {
     out: &'a mut Vec<u8>,
     log_append_time: bool,
+    /// For the batches that are completed from here on.
+    pub leader_epoch: i32,
     /// Where the current batch starts in `out`. Its header is reserved with the first record.
     start: usize,
     base_offset: i64,
@@ -28,6 +30,7 @@ impl<'a> BatchWriter<'a> {
             start: out.len(),
             out,
             log_append_time,
+            leader_epoch: 0,
             base_offset,
             last_offset: base_offset,
             base_timestamp_ms: -1,
@@ -130,8 +133,8 @@ impl<'a> BatchWriter<'a> {
         let mut header = &mut batch[..HEADER_BYTES];
         header.put_i64(self.base_offset);
         header.put_i32(length as i32);
-        let (leader_epoch, checksum) = (0, 0);
-        header.put_i32(leader_epoch);
+        let checksum = 0;
+        header.put_i32(self.leader_epoch);
         header.put_u8(FORMAT);
         header.put_u32(checksum);
         header.put_u16(if self.log_append_time { LOG_APPEND_TIME } else { 0 });

@@ -96,7 +96,7 @@ async fn read_records(log: &Log, wanted: Wanted) -> Result<Chunk, Refusal> {
             batch_bytes = batch_bytes.max(batch.bytes().len());
             continue;
         }
-        write_batch(&mut out, &batch, log.partition.log_append_time)?;
+        write_batch(&mut out, &batch, log)?;
         batch_bytes = batch_bytes.max(out.len() - before);
         is_full = before > 0 && out.len() > limit;
         match is_full {
@@ -108,9 +108,11 @@ async fn read_records(log: &Log, wanted: Wanted) -> Result<Chunk, Refusal> {
 }
 
 /// Writes the requested records of a batch. The ones before them may have been trimmed.
-fn write_batch(out: &mut Vec<u8>, batch: &ReadBatch, append_time: bool) -> Result<(), Refusal> {
+fn write_batch(out: &mut Vec<u8>, batch: &ReadBatch, log: &Log) -> Result<(), Refusal> {
+    let append_time = log.partition.log_append_time;
     let offsets = batch.offsets();
     let mut writer = BatchWriter::new(out, signed(offsets.start), append_time);
+    writer.leader_epoch = log.partition.epochs.at(offsets.end.saturating_sub(1));
     let mut records = stored_records(batch.bytes());
     for offset in batch.first_offset()..offsets.end {
         let record = records.next().unwrap_or_else(|| Err(lacks(offset)))?;
@@ -167,6 +169,7 @@ async fn read_rows(log: &Log, Wanted { from, limit, .. }: Wanted) -> Result<Chun
                 break 'pages page.bounds;
             }
             write_row(&mut writer, row, append_time);
+            writer.leader_epoch = log.partition.epochs.at(row.offset);
             (has_records, next) = (true, row.offset + 1);
         }
         next = page.next;
@@ -174,6 +177,7 @@ async fn read_rows(log: &Log, Wanted { from, limit, .. }: Wanted) -> Result<Chun
             break page.bounds;
         }
     };
+    writer.leader_epoch = log.partition.epochs.at(next.saturating_sub(1));
     writer.finish_at(signed(next) - 1);
     Ok(Chunk { batch_bytes: out.len(), batches: out.into(), has_records, next, bounds })
 }

@@ -24,6 +24,8 @@ const CONCURRENT_READS: usize = 16;
 pub(super) struct Slot<'a> {
     pub topic: &'a str,
     pub index: i32,
+    /// The leader epoch that the client takes for the current one.
+    assumed_epoch: i32,
     /// A negative offset is out of range, like this one.
     pub offset: u64,
     pub limit: usize,
@@ -40,7 +42,8 @@ impl<'a> Slot<'a> {
         let limit = usize::try_from(partition.partition_max_bytes).unwrap_or(0);
         let limit = limit.min(max_bytes).clamp(1, MAX_PARTITION_BYTES);
         let index = partition.partition;
-        Self { topic, index, offset, limit, next: offset, source: None, chunk: None }
+        let assumed_epoch = partition.current_leader_epoch;
+        Self { topic, index, assumed_epoch, offset, limit, next: offset, source: None, chunk: None }
     }
 
     pub fn has_failed(&self) -> bool {
@@ -62,11 +65,21 @@ impl<'a> Slot<'a> {
         let watches = &call.gateway.fetcher.watches;
         let log = Log::of(call, self.topic, self.index).await?;
         let suffices = |watch: &Arc<Watch>| watch.is_trusted() && self.offset <= watch.bounds().end;
-        if !must_ask && let Some(watch) = watches.get(&log).filter(suffices) {
+        // If the epochs differ, the cache may be the one that is behind.
+        let agrees = log.partition.epochs.check(self.assumed_epoch).is_ok();
+        if !must_ask
+            && agrees
+            && let Some(watch) = watches.get(&log).filter(suffices)
+        {
             return Ok((log, watch));
         }
         // Only a linearizable read may declare an offset out of range, because consumers then skip or repeat records.
         let (log, bounds) = Box::pin(Log::locate(call, self.topic, self.index)).await?;
+        log.partition.epochs.check(self.assumed_epoch)?;
+        if self.offset > bounds.end && log.may_lag() {
+            let message = format!("the copy has only reached offset {}", bounds.end);
+            return Err(Refusal::new(ResponseError::RequestTimedOut, message));
+        }
         if self.offset > bounds.end {
             let message = format!("the log ends at offset {}", bounds.end);
             return Err(Refusal::new(ResponseError::OffsetOutOfRange, message));
@@ -129,6 +142,11 @@ pub(super) async fn gather(call: &Call, slots: &mut [Slot<'_>], max_bytes: usize
             let chunk = match chunk {
                 Ok(chunk) => chunk,
                 Err(refusal) => {
+                    if refusal.error == ResponseError::OffsetOutOfRange
+                        && let Some((log, _)) = slot.watched()
+                    {
+                        call.gateway.fetcher.gaps.note(call, log, slot.next);
+                    }
                     slot.source = Some(Err(refusal));
                     continue;
                 }

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
-use quorate_client::{Consistency, Error, ErrorKind, Read, ReadHeader, Tail, table::Scan};
+use quorate_client::{Consistency, Error, ErrorKind, Level, Read, ReadHeader, Tail, table::Scan};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
     call::{Call, Caller},
     refusal::Refusal,
-    topics::Partition,
+    topics::{self, Partition},
 };
 
 /// How long one step of a request waits for the cluster. It covers an election, and two steps are still shorter than
@@ -35,13 +35,15 @@ impl From<&ReadHeader> for Bounds {
 pub(super) struct Log {
     pub caller: Arc<Caller>,
     pub partition: Partition,
+    pub level: Level,
 }
 
 impl Log {
     /// The log of a partition, according to the gateway's cache of topics.
     pub async fn of(call: &Call, topic: &str, index: i32) -> Result<Self, Refusal> {
         let partition = call.gateway.topics.partition(call, topic, index).await?;
-        Ok(Self { caller: call.caller.clone(), partition })
+        let level = topics::level_of(call, partition.is_copy);
+        Ok(Self { caller: call.caller.clone(), partition, level })
     }
 
     /// The log of a partition and its current bounds, even if the topic was just created anew.
@@ -65,6 +67,11 @@ impl Log {
         bounds.rows_from.unwrap_or(if self.partition.table { 0 } else { bounds.start })
     }
 
+    /// Whether the log may have records past the end that a read reports.
+    pub fn may_lag(&self) -> bool {
+        self.level != Level::Linearizable
+    }
+
     /// Whether this offset is served from the table's rows.
     pub fn is_compacted(&self, bounds: Bounds, offset: u64) -> bool {
         (self.earliest(bounds)..bounds.start).contains(&offset)
@@ -77,18 +84,18 @@ impl Log {
 
     pub fn read(&self) -> Read {
         let read = self.caller.client.read(&self.partition.log);
-        read.incarnation(self.partition.incarnation).consistency(Consistency::linearizable())
+        read.incarnation(self.partition.incarnation).consistency(Consistency::new(self.level))
     }
 
     pub fn tail(&self) -> Tail {
         let tail = self.caller.client.tail(&self.partition.log);
-        tail.incarnation(self.partition.incarnation).consistency(Consistency::linearizable())
+        tail.incarnation(self.partition.incarnation).consistency(Consistency::new(self.level))
     }
 
     pub fn scan(&self) -> Scan {
         let table = self.caller.client.table(&self.partition.log);
         let scan = table.incarnation(self.partition.incarnation).scan();
-        scan.consistency(Consistency::linearizable())
+        scan.consistency(Consistency::new(self.level))
     }
 }
 
@@ -132,6 +139,8 @@ fn for_consumers(error: ResponseError) -> ResponseError {
     use ResponseError as Kafka;
     match error {
         Kafka::OffsetOutOfRange
+        | Kafka::FencedLeaderEpoch
+        | Kafka::UnknownLeaderEpoch
         | Kafka::UnknownTopicOrPartition
         | Kafka::TopicAuthorizationFailed => error,
         Kafka::InvalidTopicException => Kafka::UnknownTopicOrPartition,
@@ -158,6 +167,8 @@ mod tests {
             Kafka::OffsetOutOfRange,
             Kafka::UnknownTopicOrPartition,
             Kafka::TopicAuthorizationFailed,
+            Kafka::FencedLeaderEpoch,
+            Kafka::UnknownLeaderEpoch,
             Kafka::NotLeaderOrFollower,
             Kafka::UnknownServerError,
         ];

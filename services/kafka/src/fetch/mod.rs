@@ -1,13 +1,15 @@
 //! Fetch, ListOffsets and OffsetForLeaderEpoch.
 //!
 //! Every read is linearizable and made with the caller's credentials. So no replica can show a consumer an older log
-//! than it has seen, and the cluster authorizes every answer that has records.
+//! than it has seen, and the cluster authorizes every answer that has records. Only a mirror's
+//! copies can have a weaker level, if the operator chooses one.
 //!
 //! | module | holds |
 //! |---|---|
 //! | `poll` | Fetch: when to answer |
 //! | `gather` | which partitions get into an answer, and with how much |
 //! | `offsets` | ListOffsets and OffsetForLeaderEpoch |
+//! | `archived` | where a replay begins in a log with archive reads |
 //! | `log` | a partition's log as one caller sees it, and the errors that consumers understand |
 //! | `watch` | where a log ends, known without asking |
 //! | `chunk` | records and rows as Kafka's batches |
@@ -15,6 +17,7 @@
 //! | `memory` | the budget for all of these records |
 
 mod ahead;
+mod archived;
 mod chunk;
 mod gather;
 mod log;
@@ -35,5 +38,6 @@ const CONCURRENT_CHECKS: usize = 256;
 #[derive(Default)]
 pub(crate) struct Fetcher {
     watches: watch::Watches,
+    gaps: archived::Gaps,
     memory: memory::Memory,
 }

@@ -1,4 +1,4 @@
-//! ListOffsets and OffsetForLeaderEpoch. Both are linearizable.
+//! ListOffsets and OffsetForLeaderEpoch. Both ask the cluster each time.
 
 use std::time::Duration;
 
@@ -15,12 +15,17 @@ use kafka_protocol::{
 use tokio::time::Instant;
 
 use super::{
-    CONCURRENT_CHECKS,
+    CONCURRENT_CHECKS, archived,
     chunk::{Page, lacks, time_ms},
     log::{Bounds, Log, STEP_TIMEOUT, refusal, report, signed, until},
     memory::MIB,
 };
-use crate::{call::Call, codec::stored_records, refusal::Refusal};
+use crate::{
+    call::Call,
+    codec::stored_records,
+    refusal::Refusal,
+    topics::{EpochEnd, NO_EPOCH},
+};
 
 /// Timestamps that stand for the two ends of a log.
 const LATEST: i64 = -1;
@@ -29,25 +34,30 @@ const EARLIEST: i64 = -2;
 /// The timestamp that stands for the highest one in a log.
 const HIGHEST: i64 = -3;
 
-/// Partitions never change their leader's epoch, because no acknowledged record is ever truncated.
-const LEADER_EPOCH: i32 = 0;
-
 /// A search through a large table takes a while. Java's clients wait for 30 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// An offset, and the time of its record if that was searched for.
 #[derive(Clone, Copy)]
-struct Found {
-    offset: u64,
-    time_ms: i64,
+pub(super) struct Found {
+    pub offset: u64,
+    pub time_ms: i64,
+}
+
+#[derive(Clone, Copy)]
+enum Wanted {
+    Timestamp(i64),
+    EndOfEpoch(i32),
 }
 
 struct Question<'a> {
     topic: &'a str,
     index: i32,
-    timestamp: i64,
-    /// `Ok(None)`: no record is that late. An error is Kafka's code.
-    answer: Result<Option<Found>, i16>,
+    /// The leader epoch that the client takes for the current one.
+    assumed_epoch: i32,
+    wanted: Wanted,
+    /// With its leader epoch. `Ok(None)`: there is no such offset. An error is Kafka's code.
+    answer: Result<Option<(Found, i32)>, i16>,
 }
 
 pub(crate) async fn list_offsets(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
@@ -57,17 +67,18 @@ pub(crate) async fn list_offsets(call: &Call, request: ListOffsetsRequest) -> Li
             questions.push(Question::new(
                 &topic.name,
                 partition.partition_index,
-                partition.timestamp,
+                partition.current_leader_epoch,
+                Wanted::Timestamp(partition.timestamp),
             ));
         }
     }
     let mut answers = ask(call, questions).await.into_iter().map(|question| {
         let response = ListOffsetsPartitionResponse::default().with_partition_index(question.index);
         match question.answer {
-            Ok(Some(Found { offset, time_ms })) => response
+            Ok(Some((Found { offset, time_ms }, epoch))) => response
                 .with_offset(signed(offset))
                 .with_timestamp(time_ms)
-                .with_leader_epoch(if call.version >= 4 { LEADER_EPOCH } else { -1 }),
+                .with_leader_epoch(if call.version >= 4 { epoch } else { NO_EPOCH }),
             Ok(None) => response,
             Err(code) => response.with_error_code(code),
         }
@@ -86,15 +97,20 @@ pub(crate) async fn offset_for_leader_epoch(
     let mut questions = Vec::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
-            questions.push(Question::new(&topic.topic, partition.partition, LATEST));
+            questions.push(Question::new(
+                &topic.topic,
+                partition.partition,
+                partition.current_leader_epoch,
+                Wanted::EndOfEpoch(partition.leader_epoch),
+            ));
         }
     }
     let mut answers = ask(call, questions).await.into_iter().map(|question| {
         let response = EpochEndOffset::default().with_partition(question.index);
         match question.answer {
             Ok(end) => response
-                .with_end_offset(end.map_or(-1, |end| signed(end.offset)))
-                .with_leader_epoch(LEADER_EPOCH),
+                .with_end_offset(end.map_or(-1, |(end, _)| signed(end.offset)))
+                .with_leader_epoch(end.map_or(NO_EPOCH, |(_, epoch)| epoch)),
             Err(code) => response.with_error_code(code),
         }
     });
@@ -113,13 +129,13 @@ async fn ask<'a>(call: &Call, mut questions: Vec<Question<'a>>) -> Vec<Question<
 }
 
 impl<'a> Question<'a> {
-    fn new(topic: &'a str, index: i32, timestamp: i64) -> Self {
-        Self { topic, index, timestamp, answer: Ok(None) }
+    fn new(topic: &'a str, index: i32, assumed_epoch: i32, wanted: Wanted) -> Self {
+        Self { topic, index, assumed_epoch, wanted, answer: Ok(None) }
     }
 
     async fn ask(&mut self, call: &Call, deadline: Instant) {
         // Later versions of the request give these a meaning.
-        self.answer = if self.timestamp < HIGHEST {
+        self.answer = if matches!(self.wanted, Wanted::Timestamp(..HIGHEST)) {
             Err(ResponseError::UnsupportedVersion.code())
         } else {
             let found = until(deadline, self.find(call)).await;
@@ -127,21 +143,65 @@ impl<'a> Question<'a> {
         };
     }
 
-    async fn find(&self, call: &Call) -> Result<Option<Found>, Refusal> {
+    async fn find(&self, call: &Call) -> Result<Option<(Found, i32)>, Refusal> {
         let locate = Log::locate(call, self.topic, self.index);
         let (log, bounds) = until(Instant::now() + STEP_TIMEOUT, locate).await?;
         // A fetch that follows must not report a lower watermark.
         if let Some(watch) = call.gateway.fetcher.watches.get(&log) {
             watch.observe(bounds);
         }
-        let offset = match self.timestamp {
-            LATEST => bounds.end,
-            EARLIEST => log.earliest(bounds),
-            HIGHEST => return Box::pin(search_highest(call, &log, bounds)).await,
-            time_ms => return Box::pin(search(call, &log, bounds, time_ms)).await,
-        };
-        Ok(Some(Found { offset, time_ms: -1 }))
+        let epochs = &log.partition.epochs;
+        epochs.check(self.assumed_epoch)?;
+        Ok(match self.wanted {
+            Wanted::EndOfEpoch(epoch) => end_of_epoch(&log, bounds, epoch)
+                .map(|end| (Found { offset: end.offset, time_ms: -1 }, end.epoch)),
+            Wanted::Timestamp(timestamp) => {
+                let found = Box::pin(offset_at(call, &log, bounds, timestamp)).await?;
+                found.map(|found| (found, epochs.at(found.offset)))
+            }
+        })
     }
+}
+
+/// A consumer that is past this offset goes back to it.
+fn end_of_epoch(log: &Log, bounds: Bounds, epoch: i32) -> Option<EpochEnd> {
+    let epochs = &log.partition.epochs;
+    let current = epochs.current();
+    if epochs.is_of_earlier_log(epoch) {
+        return Some(EpochEnd { epoch: current, offset: log.earliest(bounds) });
+    }
+    // The end of a copy that lags would look like a truncation.
+    let offset = if log.may_lag() { u64::MAX } else { bounds.end };
+    let end = epochs.end_of(epoch).unwrap_or(EpochEnd { epoch: current, offset });
+    (epoch <= current).then_some(end)
+}
+
+async fn offset_at(
+    call: &Call,
+    log: &Log,
+    bounds: Bounds,
+    timestamp: i64,
+) -> Result<Option<Found>, Refusal> {
+    let gap = call.gateway.fetcher.gaps.take(call, log);
+    let offset = match timestamp {
+        LATEST => bounds.end,
+        EARLIEST => match archived::has_history(log, bounds).await? {
+            true => archived::earliest(call, log, gap.unwrap_or(0)).await?,
+            false => log.earliest(bounds),
+        },
+        HIGHEST => return Box::pin(search_highest(call, log, bounds)).await,
+        time_ms => {
+            // A search by the time of the append covers the archive anyway.
+            if !log.partition.log_append_time
+                && archived::has_history(log, bounds).await?
+                && let Some(found) = archived::search(call, log, bounds, time_ms).await?
+            {
+                return Ok(Some(found));
+            }
+            return Box::pin(search(call, log, bounds, time_ms)).await;
+        }
+    };
+    Ok(Some(Found { offset, time_ms: -1 }))
 }
 
 /// The first record with the highest time, by bisection. It takes at most 64 searches.

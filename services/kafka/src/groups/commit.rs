@@ -1,6 +1,6 @@
 //! OffsetCommit.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use kafka_protocol::{
@@ -17,6 +17,7 @@ use quorate_kit::shell;
 use super::{
     Answer, code,
     coordinator::Coordinator,
+    forks::Used,
     group::Identity,
     names, partitions,
     tenure::{self, user},
@@ -26,11 +27,22 @@ use crate::{call::Call, topics::Partition};
 /// The limit of a cursor's state, and Kafka's default.
 const MAX_METADATA_BYTES: usize = 4096;
 
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
 pub(crate) async fn offset_commit(
     call: &Call,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let answers = commit_all(call, &request).await;
+    let mut answers = commit_all(call, &request).await;
+    // librdkafka reports a commit as failed after a few attempts, so the gateway waits for its own
+    // move to another site. No cursor has moved after an error of the whole request.
+    while answers == Err(Error::NotCoordinator)
+        && call.gateway.sites.is_settling()
+        && tenure::owns(&call.gateway, names::hash(&request.group_id) % names::LOGS)
+    {
+        tokio::time::sleep(RETRY_AFTER).await;
+        answers = commit_all(call, &request).await;
+    }
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|wanted| {
             let key = (topic.name.as_str(), wanted.partition_index);
@@ -62,13 +74,22 @@ async fn commit_all<'a>(
     let find = |index: usize| find(call, wanted[index].0.0, wanted[index].1);
     let found = partitions::each(0..wanted.len(), deadline, find).await;
     let mut topics = BTreeMap::new();
-    for (((topic, _), _), found) in wanted.iter().zip(&found) {
-        topics.extend(found.as_ref().ok().map(|(_, count)| (*topic, *count)));
+    let mut used = Vec::new();
+    let mut diverged = Vec::new();
+    for (&((topic, index), wanted), found) in wanted.iter().zip(&found) {
+        let Ok((Partition { epochs, .. }, count)) = found else { continue };
+        topics.insert(topic, *count);
+        let partition = Used { topic, index, epoch: epochs.current() };
+        used.push(partition);
+        let offset = u64::try_from(wanted.committed_offset).unwrap_or(0);
+        if epochs.has_diverged(wanted.committed_leader_epoch, offset) {
+            diverged.push(partition);
+        }
     }
 
     let _gate = coordinator.gate(&request.group_id).read().await;
     coordinator.confirm().await?;
-    admit(call, &coordinator, request, &topics)?;
+    admit(call, &coordinator, request, &topics, &used, &diverged)?;
     // The group lists a topic before it has a cursor there, so that its deletion finds the cursor.
     coordinator.stored().await?;
 
@@ -108,11 +129,14 @@ async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i
     Ok((partition, count.max(index.saturating_add(1))))
 }
 
+/// The commits to `diverged` are past the end of the leader epoch that they name.
 fn admit(
     call: &Call,
     coordinator: &Coordinator,
     request: &OffsetCommitRequest,
     topics: &BTreeMap<&str, i32>,
+    used: &[Used<'_>],
+    diverged: &[Used<'_>],
 ) -> Answer<()> {
     let who = Identity {
         member: &request.member_id,
@@ -121,9 +145,15 @@ fn admit(
     };
     coordinator.with(|registry, time| {
         registry.change(&request.group_id, user(call), time, |group, capacity| {
+            group.dismiss_if_forked(used, time.running);
             group.may_commit(who, time.running)?;
+            // sarama keeps the epoch that it got with the committed offset, however far it reads.
+            if diverged.iter().any(|used| group.epoch_of(*used) != Some(used.epoch)) {
+                return Err(Error::IllegalGeneration);
+            }
             if !topics.is_empty() {
                 group.use_topics(topics, capacity)?;
+                group.note_epochs(used);
                 group.note_use(time);
                 user(call).claim(group, false);
             }

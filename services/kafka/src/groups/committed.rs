@@ -13,22 +13,35 @@ use kafka_protocol::{
     },
 };
 use quorate_client::{Consistency, ErrorKind};
-use tokio::time::Instant;
 
 use super::{
-    Answer, code, names, partitions,
+    Answer, code,
+    deletion::subscribed_topics,
+    forks::Used,
+    names, partitions,
     tenure::{coordinator, user},
-    text,
+    text, unrecorded,
 };
-use crate::{call::Call, topics};
+use crate::{
+    call::Call,
+    topics::{self, Epochs, NO_EPOCH},
+};
 
 /// For the metadata of all partitions in one answer.
 const MAX_METADATA_BYTES: usize = 32 << 20;
-/// The cursors of a group without a record can be anywhere. This many logs are searched for them.
-const MAX_SEARCHED_LOGS: usize = 10_000;
 
-/// An offset and its metadata.
-type Committed = Option<(i64, String)>;
+/// What a partition has of a group.
+#[derive(Default)]
+struct Committed {
+    /// `None`: the group has no cursor there.
+    offset: Option<i64>,
+    metadata: String,
+    /// The leader epoch of the record before the offset, if there is such a record.
+    epoch: Option<i32>,
+    /// `None`: there is no such partition.
+    current_epoch: Option<i32>,
+}
+
 type Offsets = BTreeMap<String, Vec<(i32, Answer<Committed>)>>;
 
 pub(crate) async fn offset_fetch(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
@@ -49,9 +62,14 @@ pub(crate) async fn offset_fetch(call: &Call, request: OffsetFetchRequest) -> Of
     let topics = offsets.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, answer)| {
             let partition = OffsetFetchResponsePartition::default().with_error_code(code(&answer));
-            let (offset, metadata) = answer.ok().flatten().unwrap_or((-1, String::new()));
-            let partition = partition.with_partition_index(index).with_committed_offset(offset);
-            partition.with_metadata(Some(metadata.into()))
+            let Committed { offset, metadata, epoch, .. } = answer.unwrap_or_default();
+            partition
+                .with_partition_index(index)
+                .with_committed_offset(offset.unwrap_or(-1))
+                .with_committed_leader_epoch(
+                    epoch.filter(|_| call.version >= 5).unwrap_or(NO_EPOCH),
+                )
+                .with_metadata(Some(metadata.into()))
         });
         OffsetFetchResponseTopic::default()
             .with_name(text(&topic).into())
@@ -80,33 +98,57 @@ async fn fetch(call: &Call, name: &str, named: Option<&[(&str, i32)]>) -> Answer
     })?;
     let topics = match (named, recorded) {
         (Some(_), _) => BTreeMap::new(),
-        (None, Some(recorded)) => recorded,
-        (None, None) => all_topics(call, deadline).await?,
+        (None, Some(recorded)) => unrecorded::recent(call).await?.topics_of(name, recorded),
+        (None, None) => {
+            let cursors = unrecorded::search(call).await?;
+            if cursors.is_partial {
+                return Err(Error::NotCoordinator);
+            }
+            cursors.topics_of(name, BTreeMap::new())
+        }
     };
     let wanted = named.map_or_else(|| partitions::all_of(&topics), <[_]>::to_vec);
     let (cursor, bytes) = (names::cursor_name(name), AtomicUsize::new(0));
     let read = |index: usize| read(call, wanted[index], &cursor, &bytes);
     let answers = partitions::each(0..wanted.len(), deadline, read).await;
 
-    let mut used = BTreeMap::new();
+    let mut existing = Vec::new();
+    let mut with_offsets = BTreeSet::new();
     for (&(topic, index), answer) in wanted.iter().zip(&answers) {
         match answer {
-            Ok(Some(_)) => drop(used.insert(topic, index.saturating_add(1))),
-            Ok(None) | Err(Error::TopicAuthorizationFailed) => {}
+            Ok(found) => {
+                existing.extend(found.current_epoch.map(|epoch| Used { topic, index, epoch }));
+                with_offsets.extend(found.offset.map(|_| topic));
+            }
+            Err(Error::TopicAuthorizationFailed) => {}
             Err(error) => return Err(*error),
         }
     }
     // Cursors that were set from outside become part of an existing group. If it is full, they are still returned.
     coordinator.with(|registry, time| {
-        if registry.find(name, user(call))?.is_none() {
-            return Ok(false);
+        // Only consumers name their partitions, and continue from the answer.
+        let resumed: &[Used<'_>] = if named.is_some() { &existing } else { &[] };
+        if registry.find(name, user(call))?.is_none() && resumed.iter().all(|used| used.epoch == 0)
+        {
+            return Ok(());
         }
         registry.change(name, user(call), time, |group, capacity| {
-            Ok(group.use_topics(&used, capacity).is_ok())
+            let subscribed = subscribed_topics(group).unwrap_or_default();
+            let own = existing.iter().filter(|used| {
+                with_offsets.contains(used.topic) || subscribed.contains(used.topic.as_bytes())
+            });
+            let topics = own.map(|used| (used.topic, used.index.saturating_add(1))).collect();
+            group.dismiss_if_forked(resumed, time.running);
+            if group.use_topics(&topics, capacity).is_ok() {
+                group.note_epochs(resumed);
+            }
+            Ok(())
         })
     })?;
+    let has_offset =
+        |answer: &Answer<Committed>| answer.as_ref().is_ok_and(|found| found.offset.is_some());
     let answers = wanted.into_iter().zip(answers);
-    Ok(by_topic(answers.filter(|(_, answer)| named.is_some() || matches!(answer, Ok(Some(_))))))
+    Ok(by_topic(answers.filter(|(_, answer)| named.is_some() || has_offset(answer))))
 }
 
 /// Reads the cursor without the cache of topics, which may not know a new partition yet.
@@ -117,13 +159,26 @@ async fn read(
     bytes: &AtomicUsize,
 ) -> Answer<Committed> {
     if index < 0 || !could_be_topic(topic) {
-        return Ok(None);
+        return Ok(Committed::default());
     }
-    let info = match call.caller.client.cursor(&topics::log_name(topic, index), cursor).await {
+    // The log comes first. If it forks in between, the old epoch makes the consumer check again.
+    let log = match topics::describe_log(call, &topics::log_name(topic, index))
+        .await
+        .map_err(partitions::error)
+    {
+        Err(Error::UnknownTopicOrPartition) => return Ok(Committed::default()),
+        log => log?,
+    };
+    let epochs = Epochs::of(&log);
+    let current_epoch = Some(epochs.current());
+    let level = Consistency::new(topics::level_of(call, !log.mirror.is_empty()));
+    let info = match call.caller.client.cursor_with(&log.name, cursor, &level).await {
         Ok(info) => info,
         Err(error) => {
             return match error.kind() {
-                ErrorKind::CursorNotFound | ErrorKind::LogNotFound => Ok(None),
+                ErrorKind::CursorNotFound | ErrorKind::LogNotFound => {
+                    Ok(Committed { current_epoch, ..Committed::default() })
+                }
                 ErrorKind::NotAllowed => Err(Error::TopicAuthorizationFailed),
                 ErrorKind::NotAuthenticated => Err(Error::GroupAuthorizationFailed),
                 _ => Err(partitions::error(error)),
@@ -134,41 +189,12 @@ async fn read(
     if bytes.fetch_add(metadata.len(), Ordering::Relaxed) > MAX_METADATA_BYTES {
         return Err(Error::OffsetMetadataTooLarge);
     }
-    Ok(Some((info.commit.map_or(info.offset, |commit| commit.offset).cast_signed(), metadata)))
+    let offset = info.commit.map_or(info.offset, |commit| commit.offset);
+    let epoch = (1..=log.next_offset).contains(&offset).then(|| epochs.at(offset - 1));
+    Ok(Committed { offset: Some(offset.cast_signed()), metadata, epoch, current_epoch })
 }
 
 fn could_be_topic(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     (1..=249).contains(&name.len()) && name.bytes().all(allowed)
-}
-
-/// The topics among the first logs that the caller may read, each with its number of partitions.
-async fn all_topics(call: &Call, deadline: Instant) -> Answer<BTreeMap<String, i32>> {
-    let (mut logs, mut next) = (Vec::new(), None);
-    let consistency = Consistency::linearizable();
-    loop {
-        let page = call.caller.client.list_logs("", 0, next.as_deref(), &consistency).await;
-        let page = page.map_err(partitions::error)?;
-        logs.extend(page.logs.into_iter().map(|log| log.name));
-        next = page.next_page;
-        if next.is_none() || logs.len() >= MAX_SEARCHED_LOGS {
-            break;
-        }
-    }
-    logs.retain(|log| could_be_topic(log));
-    let topics = &logs;
-    let count = |index: usize| async move {
-        match call.gateway.topics.count(call, &topics[index]).await.map_err(partitions::error) {
-            Err(Error::UnknownTopicOrPartition | Error::InvalidTopicException) => Ok(0),
-            count => count,
-        }
-    };
-    let counts = partitions::each(0..logs.len(), deadline, count).await;
-    let (mut topics, mut left) = (BTreeMap::new(), MAX_SEARCHED_LOGS as i32);
-    for (topic, count) in logs.into_iter().zip(counts) {
-        let count = count?.min(left);
-        left -= count;
-        topics.insert(topic, count);
-    }
-    Ok(topics)
 }

@@ -27,7 +27,7 @@ use super::{
 /// that reason.
 const MAX_STEP: Duration = Duration::from_secs(1);
 /// The log is rewritten when it exceeds twice the size of its groups by this much.
-const REWRITE_SLACK_BYTES: usize = 1 << 20;
+pub const REWRITE_SLACK_BYTES: usize = 1 << 20;
 const GATES: usize = 64;
 
 struct Open {
@@ -92,6 +92,11 @@ impl Coordinator {
         let mut stored = self.stored.subscribe();
         let reached = stored.wait_for(|stored| stored.is_none_or(|stored| stored >= wanted)).await;
         reached.ok().and_then(|stored| *stored).map(drop).ok_or(NotCoordinator)
+    }
+
+    /// Changes whenever something was stored.
+    pub fn watch_stored(&self) -> watch::Receiver<Option<u64>> {
+        self.stored.subscribe()
     }
 
     /// Stores changes until a write fails. `log_bytes` is the size of the log so far.

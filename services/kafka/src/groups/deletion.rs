@@ -25,6 +25,7 @@ use super::{
     names, partitions,
     registry::User,
     tenure::{coordinator, user},
+    unrecorded::{self, Cursors},
 };
 use crate::{
     call::{Call, Gateway},
@@ -40,8 +41,12 @@ pub(crate) async fn delete_groups(
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let (deadline, mut results) = (partitions::deadline(), Vec::new());
+    let cursors = unrecorded::search(call).await;
     for name in request.groups_names {
-        let deleted = delete_group(call, &name, deadline).await;
+        let deleted = match &cursors {
+            Ok(cursors) => delete_group(call, &name, cursors, deadline).await,
+            Err(error) => Err(*error),
+        };
         results.push(
             DeletableGroupResult::default().with_group_id(name).with_error_code(code(&deleted)),
         );
@@ -49,7 +54,7 @@ pub(crate) async fn delete_groups(
     DeleteGroupsResponse::default().with_results(results)
 }
 
-async fn delete_group(call: &Call, name: &str, deadline: Instant) -> Answer<()> {
+async fn delete_group(call: &Call, name: &str, cursors: &Cursors, deadline: Instant) -> Answer<()> {
     if Instant::now() >= deadline {
         return Err(Error::NotCoordinator);
     }
@@ -57,9 +62,12 @@ async fn delete_group(call: &Call, name: &str, deadline: Instant) -> Answer<()> 
     let _gate = coordinator.gate(name).write().await;
     coordinator.confirm().await?;
     let topics = coordinator.with(|registry, _| {
-        let group = registry.find(name, user(call))?.ok_or(Error::GroupIdNotFound)?;
+        let Some(group) = registry.find(name, user(call))? else {
+            return cursors.has(name).then(BTreeMap::new).ok_or(Error::GroupIdNotFound);
+        };
         (group.phase == Phase::Empty).then(|| group.topics.clone()).ok_or(Error::NonEmptyGroup)
     })?;
+    let topics = cursors.topics_of(name, topics);
     match delete_cursors(&call.caller.client, name, &topics, deadline).await {
         Ok(()) => forget(&coordinator, name).await,
         Err(Error::TopicAuthorizationFailed) => Err(Error::GroupAuthorizationFailed),
@@ -123,9 +131,13 @@ async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Ve
     let _gate = coordinator.gate(name).write().await;
     coordinator.confirm().await?;
     let subscribed = coordinator.with(|registry, _| {
-        let group = registry.find(name, user(call))?.ok_or(Error::GroupIdNotFound)?;
-        subscribed_topics(group).ok_or(Error::NonEmptyGroup)
+        let group = registry.find(name, user(call))?;
+        group.map(|group| subscribed_topics(group).ok_or(Error::NonEmptyGroup)).transpose()
     })?;
+    if subscribed.is_none() && !unrecorded::search(call).await?.has(name) {
+        return Err(Error::GroupIdNotFound);
+    }
+    let subscribed = subscribed.unwrap_or_default();
     let mut all = Vec::new();
     for topic in &request.topics {
         all.extend(topic.partitions.iter().map(|p| (topic.name.as_str(), p.partition_index)));
@@ -143,7 +155,7 @@ async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Ve
 }
 
 /// `None`: a member is no consumer, so any offset may be in use.
-fn subscribed_topics(group: &Group) -> Option<BTreeSet<Bytes>> {
+pub fn subscribed_topics(group: &Group) -> Option<BTreeSet<Bytes>> {
     let mut topics = BTreeSet::new();
     for member in group.members.values() {
         for protocol in member.profile.names() {
@@ -180,19 +192,53 @@ async fn expire(gateway: &Gateway, coordinator: &Coordinator, name: &str) -> Ans
     })?;
     let Some((owner, topics)) = abandoned else { return Ok(()) };
     let deadline = partitions::deadline();
-    let mut deleted = delete_cursors(&gateway.own, name, &topics, deadline).await;
+    let mut deleted = expire_cursors(&gateway.own, name, &topics, deadline).await;
     if deleted == Err(Error::TopicAuthorizationFailed)
         && let Some(owner) = owner.filter(|owner| !owner.is_empty())
     {
         let client = gateway.callers.acting_for(&owner).map_err(partitions::error)?;
-        deleted = delete_cursors(&client, name, &topics, deadline).await;
+        deleted = expire_cursors(&client, name, &topics, deadline).await;
     }
     match deleted {
         Err(Error::TopicAuthorizationFailed | Error::PolicyViolation) => gateway.report(&format!(
             "deleting the unused group {name:?}, but not its cursors {}: the gateway may not change them",
             names::cursor_name(name)
         )),
+        Err(Error::NonEmptyGroup) => {
+            return coordinator.with(|registry, time| {
+                registry.change(name, GATEWAY, time, |group, _| {
+                    group.note_use(time);
+                    Ok(())
+                })
+            });
+        }
         deleted => deleted?,
     }
     forget(coordinator, name).await
+}
+
+/// Deletes the cursors, unless one was last committed at another site. This site can't know when
+/// that was, so the group counts as in use: `NonEmptyGroup`.
+async fn expire_cursors(
+    client: &Client,
+    group: &str,
+    topics: &BTreeMap<String, i32>,
+    deadline: Instant,
+) -> Answer<()> {
+    let cursor = &names::cursor_name(group);
+    let all = &partitions::all_of(topics);
+    let check = |index: usize| async move {
+        let (topic, partition) = all[index];
+        match client.cursor(&topics::log_name(topic, partition), cursor).await {
+            Ok(found) if unrecorded::is_copied(&found) => Err(Error::NonEmptyGroup),
+            Err(error)
+                if !matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::CursorNotFound) =>
+            {
+                Err(partitions::error(error))
+            }
+            _ => Ok(()),
+        }
+    };
+    partitions::each(0..all.len(), deadline, check).await.into_iter().collect::<Answer<()>>()?;
+    delete_cursors(client, group, topics, deadline).await
 }

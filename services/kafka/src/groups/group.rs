@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::{
     Answer,
-    stored::{Profile, StoredGroup, StoredMember},
+    stored::{Profile, StoredGroup, StoredMember, TopicEpochs},
 };
 
 /// Estimates of the memory around the strings of a group, and of a member or another entry of a group.
@@ -106,6 +106,8 @@ pub struct Group {
     pub used_ms: u64,
     /// The topics in which it may have offsets, each with its number of partitions.
     pub topics: BTreeMap<String, i32>,
+    /// Only for partitions of `topics`, whose estimate of memory includes these.
+    pub epochs: BTreeMap<String, TopicEpochs>,
     pub phase: Phase,
     pub generation: i32,
     pub protocol_type: String,
@@ -132,6 +134,7 @@ impl Group {
             owner: stored.owner,
             used_ms: stored.used_ms,
             topics: stored.topics,
+            epochs: stored.epochs,
             generation: stored.generation,
             protocol_type: stored.protocol_type,
             protocol: stored.protocol,
@@ -156,6 +159,7 @@ impl Group {
             owner: self.owner.clone(),
             used_ms: self.used_ms,
             topics: self.topics.clone(),
+            epochs: self.epochs.clone(),
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),

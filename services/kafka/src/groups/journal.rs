@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use quorate_client::{
-    AppendOptions, Client, Consistency, ErrorKind, MAX_BATCH_BYTES, MAX_RECORD_BYTES, Record,
-    Result,
+    AppendOptions, Attributes, Client, Consistency, ErrorKind, LogInfo, MAX_BATCH_BYTES,
+    MAX_RECORD_BYTES, Record, Result,
 };
 
 use super::stored::{self, Replay, StoredGroup};
@@ -12,7 +12,7 @@ use crate::call::Gateway;
 
 /// A coordinator accepts only a writer epoch that is a multiple of this. The numbers up to the next multiple are the
 /// epochs of its commits: all above those of its predecessors, and below those of its successors.
-const EPOCH_STRIDE: u64 = 1 << 32;
+pub const EPOCH_STRIDE: u64 = 1 << 32;
 /// Requests wait for this check, and hold up their connection's heartbeats meanwhile.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bounds the framing of a batch's records.
@@ -37,11 +37,18 @@ fn size(record: &Record) -> usize {
 }
 
 impl Journal {
-    /// Fences the log, and reads what earlier coordinators have stored.
-    pub async fn take_over(gateway: &Gateway, log: &str) -> Result<(Self, Loaded)> {
-        let client = gateway.own.clone();
+    /// Fences the log, and reads what earlier coordinators have stored. The epoch is past `above`.
+    pub async fn take_over(
+        gateway: &Gateway,
+        site: &Client,
+        log: &str,
+        above: u64,
+    ) -> Result<(Self, Loaded)> {
+        let client = site.clone();
         let found = client.create_log(log, true).await?.log;
-        let (incarnation, mut epoch) = (found.incarnation, found.writer_epoch.unwrap_or(0));
+        let incarnation = found.incarnation;
+        let mut epoch = found.writer_epoch.unwrap_or(0).max(above);
+        let restored_until = found.lineage.last().map(|fork| fork.next_offset);
         let fenced = loop {
             let wanted = (epoch / EPOCH_STRIDE + 1).saturating_mul(EPOCH_STRIDE);
             let fenced = client.fence(log, Some(wanted), Some(incarnation)).await?;
@@ -62,10 +69,25 @@ impl Journal {
                 if let Err(error) = replay.push(&record.record) {
                     gateway.report(&format!("skipped record {} of {log}: {error}", record.offset));
                 }
+                // The members in a restored log may have read past the restored records.
+                if Some(record.offset + 1) == restored_until {
+                    replay.dismiss_members();
+                }
             }
         }
         let journal = Self { client, log: log.to_owned(), incarnation, epoch };
         Ok((journal, Loaded { groups: replay.groups, log_bytes }))
+    }
+
+    pub async fn describe(&self) -> Result<LogInfo> {
+        Ok(self.client.describe_log(&self.log, &Consistency::linearizable()).await?.0)
+    }
+
+    pub async fn set_attributes(&self, attributes: &Attributes) -> Result<()> {
+        self.client
+            .set_attributes(&self.log, attributes, Some(self.incarnation), None)
+            .await
+            .map(drop)
     }
 
     pub fn commit_epochs(&self) -> Range<u64> {

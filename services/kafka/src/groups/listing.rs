@@ -16,7 +16,7 @@ use super::{
     group::{Group, Phase},
     names::{self, LOGS},
     tenure::{self, user},
-    text,
+    text, unrecorded,
 };
 use crate::call::Call;
 
@@ -24,6 +24,9 @@ use crate::call::Call;
 const MAX_DESCRIBED_BYTES: usize = 32 << 20;
 /// The bits of Kafka's operations READ, DELETE and DESCRIBE. Whoever may use a group may do all three.
 const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
+/// The protocol type of a group that is known only by its offsets.
+const CONSUMER: &str = "consumer";
+const DEAD: &str = "Dead";
 const STATES: [&str; 4] = ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable"];
 
 fn state(group: &Group) -> &'static str {
@@ -42,9 +45,21 @@ pub(crate) async fn list_groups(call: &Call, request: ListGroupsRequest) -> List
         |state: &&str| filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(state));
     let states: Vec<&str> = STATES.into_iter().filter(wanted).collect();
     let logs = join_all((0..LOGS).map(|index| tenure::of_log(&call.gateway, index))).await;
+    let cursors = unrecorded::search(call).await;
     let mut groups = Vec::new();
-    let listed = logs.into_iter().flatten().try_for_each(|coordinator| {
+    let listed = logs.into_iter().enumerate().try_for_each(|(index, coordinator)| {
+        let Some(coordinator) = coordinator else { return Ok(()) };
         coordinator?.with(|registry, _| {
+            let cursors = cursors.clone()?;
+            for name in cursors.groups().filter(|name| names::hash(name) % LOGS == index) {
+                if states.contains(&STATES[0])
+                    && matches!(registry.find(name, user(call)), Ok(None))
+                {
+                    let listed = ListedGroup::default().with_group_id(text(name).into());
+                    let listed = listed.with_protocol_type(CONSUMER.into());
+                    groups.push(listed.with_group_state(STATES[0].into()));
+                }
+            }
             for (name, group) in registry.iter() {
                 if user(call).may_use(group) && states.contains(&state(group)) {
                     let listed = ListedGroup::default().with_group_id(text(name).into());
@@ -75,7 +90,7 @@ pub(crate) async fn describe_groups(
         let coordinator = logs[&(names::hash(&id) % LOGS)].clone();
         let described = coordinator.unwrap_or(Err(Error::NotCoordinator)).and_then(|coordinator| {
             coordinator.with(|registry, _| match registry.find(&id, user(call))? {
-                None => Ok(DescribedGroup::default().with_group_state("Dead".into())),
+                None => Ok(DescribedGroup::default().with_group_state(DEAD.into())),
                 Some(_) if bytes > MAX_DESCRIBED_BYTES => Err(Error::CoordinatorLoadInProgress),
                 Some(group) => {
                     bytes += group.bytes();
@@ -92,7 +107,21 @@ pub(crate) async fn describe_groups(
         }
         .with_group_id(id)
     });
-    DescribeGroupsResponse::default().with_groups(groups.collect())
+    let mut groups: Vec<DescribedGroup> = groups.collect();
+    if groups.iter().any(|group| group.group_state.as_str() == DEAD) {
+        let cursors = unrecorded::search(call).await;
+        for group in groups.iter_mut().filter(|group| group.group_state.as_str() == DEAD) {
+            match &cursors {
+                Ok(cursors) if cursors.has(&group.group_id) => {
+                    group.group_state = STATES[0].into();
+                    group.protocol_type = CONSUMER.into();
+                }
+                Ok(_) => {}
+                Err(_) => group.error_code = Error::CoordinatorLoadInProgress.code(),
+            }
+        }
+    }
+    DescribeGroupsResponse::default().with_groups(groups)
 }
 
 /// The protocol, metadata and assignments have a meaning only in a stable group.

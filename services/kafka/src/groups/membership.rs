@@ -23,7 +23,7 @@ use super::{
     rebalance::Join,
     stored::{Profile, Protocol},
     tenure::{coordinator, user},
-    text,
+    text, unrecorded,
 };
 use crate::{brokers, call::Call, refusal::Refusal};
 
@@ -130,6 +130,10 @@ async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answ
             protocols: protocols.collect(),
         },
     };
+    let profile = &join.profile;
+    let subscribed =
+        profile.names().find_map(|name| profile.subscription(&join.protocol_type, name));
+    unrecorded::check_can_commit(call, &request.group_id, subscribed.unwrap_or_default()).await?;
     let answer = coordinator.with(|registry, time| {
         registry.change(&request.group_id, user(call), time, |group, capacity| {
             let answer = group.join(join, capacity, time.running)?;

@@ -11,6 +11,9 @@
 //! | `journal` | fencing, reading, appending to and trimming a log of groups |
 //! | `coordinator`, `tenure` | serving one log; taking it over and giving it up |
 //! | `membership`, `commit`, `committed`, `listing`, `deletion` | the requests |
+//! | `forks` | ending memberships from before a promotion or a restore. Pure |
+//! | `handover` | taking the groups along to another site |
+//! | `unrecorded` | groups of which this site has only the offsets |
 //! | `partitions` | one call for each of many partitions |
 //!
 //! Every temporary failure is answered with `NOT_COORDINATOR`, because it is the only error that all clients retry in
@@ -20,7 +23,9 @@ mod commit;
 mod committed;
 mod coordinator;
 mod deletion;
+mod forks;
 mod group;
+mod handover;
 mod journal;
 mod listing;
 mod membership;
@@ -32,6 +37,7 @@ mod stored;
 mod tenure;
 #[cfg(test)]
 mod tests;
+mod unrecorded;
 
 use kafka_protocol::{ResponseError, protocol::StrBytes};
 

@@ -18,6 +18,16 @@ pub fn log_name(index: usize) -> String {
     format!("_kafka/groups/{index}")
 }
 
+/// The copy of a log of groups, at a site that may take over.
+pub fn standby_name(index: usize) -> String {
+    format!("_kafka/standby/{index}")
+}
+
+/// The inverse of [`cursor_name`], unless the name is hashed.
+pub fn group_of(cursor: &str) -> Option<&str> {
+    cursor.strip_prefix(KAFKA_CURSOR_PREFIX).filter(|group| cursor_name(group) == cursor)
+}
+
 /// `kafka:GROUP` if that is a valid name, otherwise `kafka:BEGINNING@HASH`. Only the second form has an `@`.
 pub fn cursor_name(group: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-/:{}".contains(c);

@@ -58,6 +58,9 @@ impl Group {
             return Err(self.reserve(id, now + profile.session()));
         }
         self.pending.remove(&id);
+        if self.members.is_empty() {
+            self.epochs.clear();
+        }
 
         let restarted = given.is_empty() && former.is_some();
         let continues = protocol_type == self.protocol_type
@@ -226,6 +229,14 @@ impl Group {
             self.begin_rebalance(now);
         }
         self.advance(now);
+    }
+
+    /// Removes all members. They join again, and continue at the committed offsets.
+    pub fn dismiss_members(&mut self, now: Duration) {
+        if self.evict(|_| true) {
+            self.begin_rebalance(now);
+            self.advance(now);
+        }
     }
 
     fn is_overdue(&self, since: Duration, now: Duration) -> bool {

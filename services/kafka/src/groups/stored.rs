@@ -36,6 +36,15 @@ pub struct StoredGroup {
     pub stable: bool,
     #[prost(message, repeated, tag = "9")]
     pub members: Vec<StoredMember>,
+    #[prost(btree_map = "string, message", tag = "10")]
+    pub epochs: BTreeMap<String, TopicEpochs>,
+}
+
+/// The leader epoch in which a group last used each partition of a topic.
+#[derive(Clone, PartialEq, Message)]
+pub struct TopicEpochs {
+    #[prost(btree_map = "int32, int32", tag = "1")]
+    pub by_partition: BTreeMap<i32, i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -144,6 +153,11 @@ pub struct Replay {
 }
 
 impl Replay {
+    /// Ends all memberships so far.
+    pub fn dismiss_members(&mut self) {
+        self.groups.values_mut().for_each(|group| group.members.clear());
+    }
+
     pub fn push(&mut self, record: &Record) -> Result<(), DecodeError> {
         let name = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
         let piece = Piece::decode(record.value.clone())?;

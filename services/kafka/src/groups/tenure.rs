@@ -13,10 +13,10 @@ use tokio::{
 use super::{
     Answer,
     coordinator::Coordinator,
-    deletion,
-    journal::Journal,
+    deletion, handover,
     names::{self, LOGS},
     registry::User,
+    unrecorded::Searches,
 };
 use crate::{
     brokers,
@@ -51,12 +51,24 @@ struct Slot {
 #[derive(Default)]
 pub(crate) struct Groups {
     slots: [Slot; LOGS],
+    pub(super) searches: Searches,
 }
 
-fn owns(gateway: &Gateway, index: usize) -> bool {
+impl Groups {
+    /// Closes all coordinators after [`run`] was dropped. Requests wait for the next ones.
+    pub fn unload(&self) {
+        for slot in &self.slots {
+            if let Status::Serving(coordinator) = slot.status.send_replace(Status::Unloaded) {
+                coordinator.close();
+            }
+        }
+    }
+}
+
+pub(super) fn owns(gateway: &Gateway, index: usize) -> bool {
     let live = gateway.brokers.live();
     gateway.brokers.may_coordinate()
-        && brokers::owner(&live, &names::log_name(index)).id == gateway.brokers.me().id
+        && brokers::owner(&live, &names::log_name(index)).id == gateway.brokers.own_id()
 }
 
 /// The coordinator of a log. `None`: the log belongs to another gateway.
@@ -121,7 +133,8 @@ async fn keep_serving(gateway: &Gateway, index: usize) {
 
 async fn serve(gateway: &Gateway, index: usize) -> quorate_client::Result<()> {
     let log = names::log_name(index);
-    let (journal, loaded) = Journal::take_over(gateway, &log).await?;
+    let home = gateway.sites.home();
+    let (journal, loaded) = handover::take_over(gateway, home, index).await?;
     let log_bytes = loaded.log_bytes;
     let coordinator = Arc::new(Coordinator::new(journal, loaded));
     gateway.groups.slots[index].status.send_replace(Status::Serving(coordinator.clone()));
@@ -147,6 +160,7 @@ async fn serve(gateway: &Gateway, index: usize) -> quorate_client::Result<()> {
         ended = coordinator.keep_storing(log_bytes) => ended,
         () = ticks => Ok(()),
         never = confirmations => never,
+        never = handover::keep_standbys(gateway, home, index, &coordinator) => match never {},
         never = deletion::keep_expiring(gateway, &coordinator) => match never {},
     }
 }

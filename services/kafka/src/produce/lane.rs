@@ -7,7 +7,7 @@ use std::{
 
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
-use quorate_client::{AppendAttempt, AppendPipe};
+use quorate_client::{AppendAttempt, AppendPipe, Error, ErrorKind};
 use tokio::{sync::mpsc, time::Instant};
 
 use super::window::{Job, Memory, Producer, Step, Window};
@@ -61,6 +61,22 @@ impl Lanes {
     }
 }
 
+/// Whether an append was refused because a site that the gateway doesn't know has taken over.
+async fn has_switched(gateway: &Gateway, error: &Error) -> bool {
+    if error.kind() != ErrorKind::ReadOnly || error.is_retryable() {
+        return false;
+    }
+    let has_switched = Box::pin(gateway.sites.has_handed_over()).await;
+    if has_switched {
+        gateway.report(&format!(
+            "producers are waiting: {}. Restart the gateways with --other-site, or stop them so \
+             that clients turn to the other site's",
+            error.message()
+        ));
+    }
+    has_switched
+}
+
 struct Lane {
     lanes: Lanes,
     gateway: Arc<Gateway>,
@@ -90,6 +106,9 @@ impl Lane {
                         attempts.pop_front();
                         if let Ok(appended) = &result {
                             self.pipe.confirm(appended);
+                        }
+                        if let Err(error) = &result {
+                            self.window.has_switched = has_switched(&self.gateway, error).await;
                         }
                         self.window.answer(result);
                     }

@@ -95,6 +95,8 @@ struct Entry {
 pub(super) struct Window {
     pub producer: Producer,
     pub memory: Option<Memory>,
+    /// Another site has taken over from this one, so clients should keep their batches for it.
+    pub has_switched: bool,
     queue: VecDeque<Entry>,
     /// The latest error since the last success. While there is one, only the oldest batch is sent.
     trouble: Option<Error>,
@@ -102,7 +104,7 @@ pub(super) struct Window {
 
 impl Window {
     pub fn new(producer: Producer, memory: Option<Memory>) -> Self {
-        Self { producer, memory, queue: VecDeque::new(), trouble: None }
+        Self { producer, memory, has_switched: false, queue: VecDeque::new(), trouble: None }
     }
 
     pub fn push(&mut self, job: Job) {
@@ -230,6 +232,7 @@ impl Window {
             // If they end a stream, they are marked as retryable.
             Kind::NotAuthenticated | Kind::NotAllowed => ResponseError::TopicAuthorizationFailed,
             _ if error.is_retryable() => return None,
+            Kind::ReadOnly if self.has_switched => ResponseError::NotLeaderOrFollower,
             _ => return Some(error.clone().into()),
         };
         Some(Refusal::new(code, error.message()))

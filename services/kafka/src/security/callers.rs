@@ -71,7 +71,7 @@ impl Login {
 }
 
 /// Whether the cluster has judged the credentials, as opposed to not answering.
-pub(super) fn is_refusal(error: &Error) -> bool {
+pub(crate) fn is_refusal(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::NotAuthenticated | ErrorKind::NotAllowed | ErrorKind::Invalid)
 }
 
@@ -86,19 +86,24 @@ impl Callers {
         Self { global: global.clone(), known: Mutex::default(), next_id: AtomicU64::new(0) }
     }
 
+    /// A client with the gateway's own permissions.
+    pub fn own(&self) -> Result<Client, Error> {
+        sdk::builder(&self.global).follow_promotions(true).build()
+    }
+
     /// A client with the permissions of `principal`. Its calls are refused unless the gateway may `delegate`.
     pub fn acting_for(&self, principal: &str) -> Result<Client, Error> {
-        sdk::builder(&self.global).acting_for(principal).build()
+        sdk::builder(&self.global).follow_promotions(true).acting_for(principal).build()
     }
 
     fn client(&self, credentials: &Credentials) -> Result<Client, Error> {
         match credentials {
-            Credentials::Own => sdk::builder(&self.global).build(),
+            Credentials::Own => self.own(),
             Credentials::Certified(principal) => self.acting_for(principal),
             Credentials::Token(token) => {
                 let global = self.global.clone();
                 let cluster = Global { certificate: None, key: None, token_file: None, ..global };
-                sdk::builder(&cluster).token(token.secret()).build()
+                sdk::builder(&cluster).follow_promotions(true).token(token.secret()).build()
             }
         }
     }

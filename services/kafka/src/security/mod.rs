@@ -6,7 +6,7 @@ mod login;
 mod tls;
 
 pub(crate) use self::{
-    callers::Callers,
+    callers::{Callers, is_refusal},
     login::{Authenticated, authenticate},
     tls::Tls,
 };

@@ -8,10 +8,11 @@ use quorate_client::topic::{
     Topic, TopicError, check_index, check_name, log_name,
     settings::{MAX_MESSAGE_BYTES, TIMESTAMP_TYPE},
 };
+use quorate_proto::{topics::Mark, v1::LogInfo};
 use tokio::{sync::OnceCell, time::Instant};
 use uuid::Uuid;
 
-use super::{each::before, find, topics_of};
+use super::{Epochs, copies, each::before, find, topics_of};
 use crate::{call::Call, refusal::Refusal};
 
 /// Settings that were changed through another gateway take effect here within this time.
@@ -26,6 +27,9 @@ const GENERATION: usize = 30_000;
 pub(crate) struct Partition {
     pub log: Arc<str>,
     pub incarnation: u64,
+    pub epochs: Epochs,
+    /// Another site writes the topic.
+    pub is_copy: bool,
     pub table: bool,
     /// Records need a key.
     pub compacted: bool,
@@ -35,18 +39,20 @@ pub(crate) struct Partition {
 
 /// The part of a [`Topic`] that is cached.
 #[derive(Clone, Debug)]
-struct Summary {
+pub(super) struct Summary {
     id: Option<Uuid>,
-    partitions: i32,
-    first: Partition,
+    pub partitions: i32,
+    pub first: Partition,
 }
 
 impl Summary {
-    fn of(topic: &Topic) -> Self {
+    pub fn of(topic: &Topic) -> Self {
         let settings = &topic.settings;
         let first = Partition {
             log: topic.name().into(),
             incarnation: topic.log.incarnation,
+            epochs: Epochs::of(&topic.log),
+            is_copy: !topic.log.mirror.is_empty(),
             table: topic.is_table(),
             compacted: settings.compacts(),
             max_message_bytes: usize::try_from(settings.number(MAX_MESSAGE_BYTES)).unwrap_or(0),
@@ -67,8 +73,25 @@ struct Lookup {
     result: Result<Summary, Refusal>,
 }
 
-/// The name and the incarnation of a partition's log, and whether it is a table.
-type Log = (Arc<str>, u64, bool);
+/// What a partition's log doesn't share with the first.
+#[derive(Clone)]
+struct Log {
+    name: Arc<str>,
+    incarnation: u64,
+    epochs: Epochs,
+    table: bool,
+}
+
+impl Log {
+    fn of(log: &LogInfo) -> Self {
+        Self {
+            name: log.name.as_str().into(),
+            incarnation: log.incarnation,
+            epochs: Epochs::of(log),
+            table: log.table.is_some(),
+        }
+    }
+}
 
 #[derive(Default)]
 struct State {
@@ -189,7 +212,7 @@ impl Topics {
             self.0.lock().size += 1;
             view.state.lock().logs.entry((first.incarnation, index)).or_default().clone()
         });
-        let (log, incarnation, table) = match cell.get() {
+        let Log { name, incarnation, epochs, table } = match cell.get() {
             Some(log) => log.clone(),
             None => {
                 let find = || Box::pin(find_log(call, topic, id, index));
@@ -204,21 +227,21 @@ impl Topics {
                 log?
             }
         };
-        Ok(Partition { log, incarnation, table, ..first })
+        Ok(Partition { log: name, incarnation, epochs, table, ..first })
     }
 
     /// The number of partitions. It may lack those that were added in the last few seconds.
     pub async fn count(&self, call: &Call, topic: &str) -> Result<i32, Refusal> {
         match self.view(call, topic)?.recent() {
             Some(recent) => Ok(recent.partitions),
-            None => Box::pin(self.current_count(call, topic)).await,
+            None => Ok(Box::pin(self.current(call, topic)).await?.partitions),
         }
     }
 
-    /// The number of partitions as it is now, or during an outage as it was last known.
-    pub(super) async fn current_count(&self, call: &Call, topic: &str) -> Result<i32, Refusal> {
+    /// The topic as it is now, or during an outage as it was last known.
+    pub(super) async fn current(&self, call: &Call, topic: &str) -> Result<Summary, Refusal> {
         let find = find(call, topic);
-        Ok(self.view(call, topic)?.refresh_or_recall(0, find).await?.partitions)
+        self.view(call, topic)?.refresh_or_recall(0, find).await
     }
 
     /// Makes the next lookup of any caller ask the cluster.
@@ -237,8 +260,13 @@ impl Topics {
 async fn find_log(call: &Call, topic: &str, id: Uuid, index: u32) -> Result<Log, Refusal> {
     let topics = topics_of(call);
     let name = log_name(topic, index);
+    if let Some(copy) = copies::describe_copy(call, &name).await?
+        && Mark::of(&copy).is_some_and(|mark| Uuid::parse_str(mark.id) == Ok(id))
+    {
+        return Ok(Log::of(&copy));
+    }
     let error = match topics.later_partition(topic, id, index).await {
-        Ok(log) => return Ok((name.into(), log.incarnation, log.table.is_some())),
+        Ok(log) => return copies::check_restored(&log).map(|()| Log::of(&log)),
         Err(error) if error.is_outage() => return Err(error.into()),
         Err(error) => error,
     };

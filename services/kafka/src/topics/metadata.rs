@@ -20,7 +20,12 @@ use quorate_client::{Client, Consistency, topic::Topic};
 use quorate_proto::{groups::name_groups, topics::is_topic_name};
 use tokio::time::Instant;
 
-use super::{cache::is_outage, each::before, log_name, topics_of, unknown};
+use super::{
+    announced::Later,
+    cache::{Summary, is_outage},
+    each::before,
+    log_name, topics_of, unknown,
+};
 use crate::{
     brokers::{self, Broker},
     call::Call,
@@ -29,14 +34,15 @@ use crate::{
 
 /// An answer with so many takes about 40 MB while it is being built.
 const MAX_ANSWERED_PARTITIONS: i64 = 200_000;
+/// The first version with leader epochs.
+const EPOCHS_SINCE: i16 = 7;
 const CONCURRENCY: usize = 64;
 /// Below the ten seconds after which several clients give up on the request.
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// For one page of logs. A group is given up after half of it, and kcat waits for five seconds.
 const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A topic and its number of partitions.
-type Counted = (TopicName, Result<i32, Refusal>);
+type Found = (TopicName, Result<Summary, Refusal>);
 
 /// An error has to close the connection: the answer has no field for it, and clients take a topic that is left out
 /// for a deleted one.
@@ -45,22 +51,37 @@ pub(crate) async fn metadata(
     request: MetadataRequest,
 ) -> Result<MetadataResponse, Refusal> {
     let deadline = Instant::now() + TIMEOUT;
+    let mut later = Later::default();
     // Version 0 has no null.
-    let topics = match request.topics.filter(|topics| call.version > 0 || !topics.is_empty()) {
-        None => before(deadline, all(call)).await?,
-        Some(topics) => {
-            let mut seen = HashSet::new();
-            let names = topics.into_iter().map(|topic| topic.name.unwrap_or_default());
-            let names: Vec<_> = names.filter(|name| seen.insert(name.clone())).collect();
-            let create = request.allow_auto_topic_creation;
-            let count = |name: TopicName| async move {
-                let count = before(deadline, count(call, &name, create)).await;
-                (name, count)
-            };
-            stream::iter(names).map(count).buffered(CONCURRENCY).collect().await
-        }
-    };
-    let partitions: i64 = topics.iter().flat_map(|(_, count)| count).map(|n| i64::from(*n)).sum();
+    let topics: Vec<Found> =
+        match request.topics.filter(|topics| call.version > 0 || !topics.is_empty()) {
+            None => before(deadline, all(call, &mut later)).await?,
+            Some(topics) => {
+                let mut seen = HashSet::new();
+                let names = topics.into_iter().map(|topic| topic.name.unwrap_or_default());
+                let names: Vec<_> = names.filter(|name| seen.insert(name.clone())).collect();
+                let create = request.allow_auto_topic_creation;
+                let describe = |name: TopicName| async move {
+                    let topic = before(deadline, look_up(call, &name, create)).await;
+                    let has_more = topic.as_ref().is_ok_and(|topic| topic.partitions > 1);
+                    let epochs = match has_more && call.version >= EPOCHS_SINCE {
+                        true => Later::of(call, &name).await,
+                        false => Later::default(),
+                    };
+                    (name, topic, epochs)
+                };
+                let found: Vec<_> =
+                    stream::iter(names).map(describe).buffered(CONCURRENCY).collect().await;
+                let mut topics = Vec::new();
+                for (name, topic, epochs) in found {
+                    later.extend(epochs);
+                    topics.push((name, topic));
+                }
+                topics
+            }
+        };
+    let known = topics.iter().flat_map(|(_, topic)| topic);
+    let partitions: i64 = known.map(|topic| i64::from(topic.partitions)).sum();
     if partitions > MAX_ANSWERED_PARTITIONS {
         let message = format!(
             "the topics have {partitions} partitions, but an answer lists at most \
@@ -80,20 +101,21 @@ pub(crate) async fn metadata(
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(gateway.cluster_id.clone())))
         .with_controller_id(gateway.brokers.controller().into())
-        .with_topics(topics.into_iter().map(|topic| answer(&live, topic)).collect()))
+        .with_topics(topics.into_iter().map(|topic| answer(call, &live, &later, topic)).collect()))
 }
 
 /// The topics that the caller may read. Kafka's protocol has no partial list, so the topics of a
 /// group without a majority are those that a remaining replica knows.
-async fn all(call: &Call) -> Result<Vec<Counted>, Refusal> {
+async fn all(call: &Call, later: &mut Later) -> Result<Vec<Found>, Refusal> {
     let client = call.caller.client.with_timeout(LIST_TIMEOUT);
     let current = Consistency::linearizable();
     let mut topics = BTreeMap::new();
-    let missing = add_topics(&client, &current, |_| true, &mut topics).await?;
+    let missing = add_topics(&client, &current, |_| true, &mut topics, later).await?;
     if !missing.is_empty() {
         let groups = name_groups(&missing);
         let is_missing = |group| missing.contains(&group);
-        let lost = add_topics(&client, &Consistency::eventual(), is_missing, &mut topics).await?;
+        let lost =
+            add_topics(&client, &Consistency::eventual(), is_missing, &mut topics, later).await?;
         if lost.into_iter().any(is_missing) {
             let message = format!("the topics of {groups} can't be listed; ask for topics by name");
             return Err(Refusal::new(ResponseError::RequestTimedOut, message));
@@ -108,17 +130,19 @@ async fn add_topics(
     client: &Client,
     consistency: &Consistency,
     wanted: impl Fn(u32) -> bool,
-    topics: &mut BTreeMap<TopicName, Result<i32, Refusal>>,
+    topics: &mut BTreeMap<TopicName, Result<Summary, Refusal>>,
+    later: &mut Later,
 ) -> Result<Vec<u32>, Refusal> {
     let mut token = None;
     loop {
         let page = client.list_available_logs("", 0, token.as_deref(), consistency).await?;
+        page.logs.iter().for_each(|log| later.note(log));
         for log in page.logs.into_iter().filter(|log| wanted(log.group) && is_topic_name(&log.name))
         {
             let name = TopicName(StrBytes::from_string(log.name.clone()));
             match Topic::of(log).map_err(Refusal::from) {
                 Ok(topic) if topic.deleting => {}
-                topic => _ = topics.insert(name, topic.map(|topic| topic.partitions.cast_signed())),
+                topic => _ = topics.insert(name, topic.map(|topic| Summary::of(&topic))),
             }
         }
         token = page.next_page;
@@ -128,12 +152,12 @@ async fn add_topics(
     }
 }
 
-async fn count(call: &Call, name: &str, create: bool) -> Result<i32, Refusal> {
+async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refusal> {
     let topics = &call.gateway.topics;
-    match topics.current_count(call, name).await {
+    match topics.current(call, name).await {
         Err(refusal) if create && refusal.error == ResponseError::UnknownTopicOrPartition => {
             match create_missing(call, name).await {
-                Ok(()) => topics.current_count(call, name).await,
+                Ok(()) => topics.current(call, name).await,
                 // Clients wait for an unknown topic, but give up on one that they may not use.
                 Err(refusal) if refusal.error == ResponseError::TopicAuthorizationFailed => {
                     Err(unknown(name))
@@ -146,7 +170,7 @@ async fn count(call: &Call, name: &str, create: bool) -> Result<i32, Refusal> {
                 }
             }
         }
-        counted => counted,
+        found => found,
     }
 }
 
@@ -162,19 +186,28 @@ async fn create_missing(call: &Call, name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn answer(live: &[Broker], (name, count): Counted) -> MetadataResponseTopic {
-    let partition = |index| {
-        let leader = brokers::owner(live, &log_name(&name, index)).id.into();
+fn answer(
+    call: &Call,
+    live: &[Broker],
+    later: &Later,
+    (name, found): Found,
+) -> MetadataResponseTopic {
+    let first_epoch = found.as_ref().ok().map(|topic| topic.first.epochs.current());
+    let unforked = first_epoch.map_or(0, |epoch| call.gateway.announced.unforked(&name, epoch));
+    let partition = |index: i32| {
+        let log = log_name(&name, index);
+        let leader = brokers::owner(live, &log).id.into();
+        let epoch = first_epoch.filter(|_| index == 0).unwrap_or_else(|| later.epoch(&log));
         MetadataResponsePartition::default()
             .with_partition_index(index)
             .with_leader_id(leader)
-            .with_leader_epoch(0)
+            .with_leader_epoch(if epoch == 0 { unforked } else { epoch })
             .with_replica_nodes(vec![leader])
             .with_isr_nodes(vec![leader])
     };
     let topic = MetadataResponseTopic::default().with_name(Some(name.clone()));
-    match count {
-        Ok(count) => topic.with_partitions((0..count).map(partition).collect()),
+    match found {
+        Ok(found) => topic.with_partitions((0..found.partitions).map(partition).collect()),
         // The one code on which every client asks again.
         Err(refusal) if is_outage(&refusal) => {
             topic.with_error_code(ResponseError::LeaderNotAvailable.code())

@@ -4,15 +4,20 @@
 //! |---|---|
 //! | `cache` | the lookup for all other requests |
 //! | `metadata`, `create`, `delete`, `describe`, `alter` | the requests |
+//! | `epochs`, `announced` | leader epochs, and those that Metadata announces |
+//! | `copies` | a mirror's copies, and logs that are being restored |
 //! | `upgrade` | cleanup policies that version 0.8.0 has only stored |
 //! | `each` | the bounds on a request that names many topics |
 
 mod alter;
+mod announced;
 mod cache;
+mod copies;
 mod create;
 mod delete;
 mod describe;
 mod each;
+mod epochs;
 mod metadata;
 mod upgrade;
 
@@ -20,10 +25,13 @@ use quorate_client::topic::{self, Topic, TopicError};
 
 pub(crate) use self::{
     alter::{alter_configs, incremental_alter_configs},
+    announced::Announced,
     cache::{Partition, Topics},
+    copies::{describe_log, level_of},
     create::{create_partitions, create_topics},
     delete::{delete_records, delete_topics},
     describe::describe_configs,
+    epochs::{EpochEnd, Epochs, NO_EPOCH},
     metadata::metadata,
     upgrade::Upgrades,
 };
@@ -42,7 +50,11 @@ fn topics_of(call: &Call) -> topic::Topics {
 /// A topic whose name Kafka allows. That hides single partitions and internal logs.
 async fn find(call: &Call, name: &str) -> Result<Topic, Refusal> {
     topic::check_name(name)?;
+    if let Some(copy) = copies::describe_copy(call, name).await? {
+        return Some(Topic::of(copy)?).filter(|topic| !topic.deleting).ok_or_else(|| unknown(name));
+    }
     let topic = topics_of(call).find(name).await?;
+    copies::check_restored(&topic.log)?;
     upgrade::consider(call, &topic);
     Ok(topic)
 }

@@ -1,0 +1,172 @@
+//! Groups that this site knows only by their cursors, which a link or a restore has brought here.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError as Error;
+use parking_lot::Mutex;
+use quorate_client::{Consistency, CursorInfo, ErrorKind, KAFKA_CURSOR_PREFIX, LogInfo};
+use quorate_proto::topics::{Mark, is_topic_name};
+use tokio::time::Instant;
+
+use super::{Answer, names, partitions};
+use crate::{call::Call, topics};
+
+/// Cursors can be anywhere. This many logs are searched for them.
+const MAX_SEARCHED_LOGS: usize = 10_000;
+/// A replication group that is down is given up after half of this.
+const LIST_TIMEOUT: Duration = Duration::from_secs(4);
+/// Tools ask for the offsets of one group after the other, and one search serves them all.
+const RECENT: Duration = Duration::from_secs(5);
+
+/// Topics, each with the number of partitions up to the last that has a cursor.
+type Topics = BTreeMap<String, i32>;
+
+/// The Kafka cursors that a caller may see.
+#[derive(Default)]
+pub struct Cursors {
+    by_name: BTreeMap<String, Topics>,
+    /// Some logs could not be searched, because their replication group is down.
+    pub is_partial: bool,
+}
+
+impl Cursors {
+    pub fn groups(&self) -> impl Iterator<Item = &str> {
+        self.by_name.keys().filter_map(|cursor| names::group_of(cursor))
+    }
+
+    pub fn has(&self, group: &str) -> bool {
+        self.by_name.contains_key(&names::cursor_name(group))
+    }
+
+    /// The recorded topics of a group, and the others in which it has cursors.
+    pub fn topics_of(&self, group: &str, mut recorded: Topics) -> Topics {
+        for (topic, count) in self.by_name.get(&names::cursor_name(group)).into_iter().flatten() {
+            include(&mut recorded, topic, *count);
+        }
+        recorded
+    }
+}
+
+fn include(topics: &mut Topics, topic: &str, count: i32) {
+    let known = topics.entry(topic.to_owned()).or_default();
+    *known = count.max(*known);
+}
+
+/// Each caller's last search, and when it ended.
+#[derive(Default)]
+pub struct Searches(Mutex<HashMap<u64, (Arc<Cursors>, Instant)>>);
+
+/// Whether the last commit was made in another cluster. A copy of a cursor starts at epoch 0.
+pub fn is_copied(cursor: &CursorInfo) -> bool {
+    cursor.commit.is_some_and(|commit| commit.epoch == 0)
+}
+
+/// The topic and the index, if the log is a partition.
+fn partition_of(log: &LogInfo) -> Option<(&str, u32)> {
+    let place = Mark::of(log).map_or((log.name.as_str(), 0), |mark| (mark.topic, mark.index));
+    is_topic_name(place.0).then_some(place)
+}
+
+/// Like [`search`], but the result may be a few seconds old.
+pub async fn recent(call: &Call) -> Answer<Arc<Cursors>> {
+    let last = call.gateway.groups.searches.0.lock().get(&call.caller.id).cloned();
+    match last {
+        Some((cursors, ended)) if ended.elapsed() < RECENT => Ok(cursors),
+        _ => search(call).await,
+    }
+}
+
+pub async fn search(call: &Call) -> Answer<Arc<Cursors>> {
+    let deadline = partitions::deadline();
+    let client = call.caller.client.with_timeout(LIST_TIMEOUT);
+    let current = Consistency::linearizable();
+    let mut cursors = Cursors::default();
+    let mut logs = Vec::new();
+    let mut token: Option<String> = None;
+    loop {
+        let page = client.list_available_logs("", 0, token.as_deref(), &current).await;
+        let page = page.map_err(partitions::error)?;
+        cursors.is_partial |= !page.missing_groups.is_empty();
+        logs.extend(page.logs);
+        token = page.next_page;
+        if token.is_none() || logs.len() >= MAX_SEARCHED_LOGS {
+            break;
+        }
+    }
+    logs.retain(|log| partition_of(log).is_some());
+    let list = |index: usize| cursors_of(call, &logs[index]);
+    let listed = partitions::each(0..logs.len(), deadline, list).await;
+    for ((topic, index), listed) in logs.iter().filter_map(partition_of).zip(listed) {
+        for name in listed? {
+            include(cursors.by_name.entry(name).or_default(), topic, index.cast_signed() + 1);
+        }
+    }
+    let cursors = Arc::new(cursors);
+    let mut searches = call.gateway.groups.searches.0.lock();
+    searches.retain(|_, (_, ended)| ended.elapsed() < RECENT);
+    searches.insert(call.caller.id, (cursors.clone(), Instant::now()));
+    Ok(cursors)
+}
+
+async fn cursors_of(call: &Call, log: &LogInfo) -> Answer<Vec<String>> {
+    // Groups can be listed while a link is down.
+    let is_written_here = log.mirror.is_empty() || call.gateway.sites.are_several();
+    let level = if is_written_here { Consistency::linearizable() } else { Consistency::eventual() };
+    match call.caller.client.cursors_with(&log.name, &level).await {
+        Ok(cursors) => {
+            let names = cursors.into_iter().map(|cursor| cursor.name);
+            Ok(names.filter(|name| name.starts_with(KAFKA_CURSOR_PREFIX)).collect())
+        }
+        Err(error) if matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::NotAllowed) => {
+            Ok(Vec::new())
+        }
+        Err(error) => Err(partitions::error(error)),
+    }
+}
+
+/// Refuses a group that could not commit, because its offsets belong to a mirror's source.
+/// Otherwise it would process records again after each restart, and most clients would not say so.
+///
+/// It gives up quickly: a join must not depend on the topics, and the commit is refused anyway.
+pub async fn check_can_commit(call: &Call, group: &str, subscribed: BTreeSet<Bytes>) -> Answer<()> {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    if call.gateway.sites.are_several() {
+        return Ok(());
+    }
+    let deadline = Instant::now() + TIMEOUT;
+    let subscribed: Vec<&str> =
+        subscribed.iter().filter_map(|name| str::from_utf8(name).ok()).collect();
+    let cursor = names::cursor_name(group);
+    let check = |index: usize| has_source_cursor(call, subscribed[index], &cursor);
+    let answers = partitions::each(0..subscribed.len(), deadline, check).await;
+    let Some(index) = answers.iter().position(|answer| *answer == Ok(true)) else { return Ok(()) };
+    call.gateway.report(&format!(
+        "refused a member of the group {group:?}: its offsets in {} are copied from the site that \
+         writes, so it can't commit here. Use another group.id at this site, or restart the \
+         gateways with --other-site",
+        subscribed[index]
+    ));
+    Err(Error::PolicyViolation)
+}
+
+async fn has_source_cursor(call: &Call, topic: &str, cursor: &str) -> Answer<bool> {
+    let client = &call.caller.client;
+    let any = Consistency::eventual();
+    if client.describe_log(topic, &any).await.map_err(partitions::error)?.0.mirror.is_empty() {
+        return Ok(false);
+    }
+    for index in 0..call.gateway.topics.count(call, topic).await.map_err(partitions::error)? {
+        let log = topics::log_name(topic, index);
+        if client.cursor_with(&log, cursor, &any).await.is_ok_and(|found| is_copied(&found)) {
+            // The replica may not have heard of a switch to this site yet.
+            let log = topics::describe_log(call, &log).await.map_err(partitions::error)?;
+            return Ok(!log.mirror.is_empty());
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,247 @@
+//! The sites that the gateway was given, and which of them is its *home*.
+//!
+//! The SDK sends each call about a topic to the site that writes it. The gateways' own logs belong
+//! to no link, so all gateways keep them at the source of the link between their sites, and move
+//! when that changes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, future::join_all, stream};
+use parking_lot::Mutex;
+use quorate_client::{
+    Client, Error, WhoAmIResponse,
+    copy::{LinkRole, LinkStatus},
+};
+use tokio::time::{Instant, sleep};
+
+const ASK_EVERY: Duration = Duration::from_millis(250);
+/// For calls to a site that may have been turned off.
+pub(crate) const SITE_TIMEOUT: Duration = Duration::from_secs(3);
+/// By then all gateways have arrived at a new home.
+pub(crate) const MOVE_WITHIN: Duration = Duration::from_secs(6);
+
+/// A period in which one site of a link writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Term {
+    pub link: u64,
+    pub number: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Home {
+    pub site: usize,
+    /// `None` until the gateway has seen a link between its sites.
+    pub term: Option<Term>,
+}
+
+/// The site at which the link began. All gateways agree on it, in whatever order they were given
+/// their sites. It has the topics that no link covers, and its id is that of the Kafka cluster.
+pub(crate) struct Origin {
+    pub site: usize,
+    pub cluster_id: Bytes,
+}
+
+/// What the sites have last reported.
+struct Reports(Vec<Option<WhoAmIResponse>>);
+
+/// A link, as the site with the latest word reports it.
+struct Newest<'a> {
+    row: &'a LinkStatus,
+    site: usize,
+    peer: usize,
+}
+
+impl Reports {
+    /// The site with this id, or else one that has not answered yet.
+    fn site_of(&self, id: &Bytes) -> Option<usize> {
+        let known =
+            self.0.iter().position(|who| who.as_ref().is_some_and(|who| who.cluster_id == *id));
+        known.or_else(|| self.0.iter().position(Option::is_none))
+    }
+
+    /// Of several links between the sites, the first by name counts.
+    fn newest(&self) -> Option<Newest<'_>> {
+        let mut all = Vec::new();
+        for (site, who) in self.0.iter().enumerate() {
+            for row in who.iter().flat_map(|who| &who.links) {
+                all.extend(self.site_of(&row.peer_cluster_id).map(|peer| Newest {
+                    row,
+                    site,
+                    peer,
+                }));
+            }
+        }
+        let first =
+            all.iter().map(|link| link.row).min_by_key(|row| (row.name.as_str(), row.id))?;
+        all.retain(|link| link.row.id == first.id);
+        all.into_iter().max_by_key(|link| (link.row.term, link.is_open()))
+    }
+
+    /// Where a gateway has to move from `home`. It waits until the new site is open.
+    fn next_home(&self, home: Home) -> Option<Home> {
+        let link = self.newest().filter(Newest::is_open)?;
+        let is_news = |known: Term| known.link != link.row.id || known.number < link.row.term;
+        home.term.is_none_or(is_news).then(|| link.home())
+    }
+}
+
+impl Newest<'_> {
+    fn is_open(&self) -> bool {
+        self.row.role() == LinkRole::Source
+    }
+
+    fn home(&self) -> Home {
+        let site = if self.is_open() { self.site } else { self.peer };
+        Home { site, term: Some(Term { link: self.row.id, number: self.row.term }) }
+    }
+
+    /// The site that is the source in odd terms.
+    fn origin(&self) -> usize {
+        if self.is_open() == self.row.term.is_multiple_of(2) { self.peer } else { self.site }
+    }
+}
+
+pub(crate) struct Sites {
+    /// Each calls one site as the gateway's own principal.
+    clients: Vec<Client>,
+    reports: Mutex<Reports>,
+    home: Mutex<Home>,
+    moved: Mutex<Option<Instant>>,
+}
+
+impl Sites {
+    /// Asks all sites for their links. One answer is enough if it shows a link.
+    pub async fn find(own: &Client) -> Result<(Self, Origin), Error> {
+        let clients = own.each_site();
+        let mut reports = Reports(Vec::new());
+        for answer in join_all(clients.iter().map(ask)).await {
+            match answer {
+                // Wrong credentials must not stay unnoticed until the switch.
+                Err(error) if crate::security::is_refusal(&error) => return Err(error),
+                answer => reports.0.push(answer.ok()),
+            }
+        }
+        if reports.0[0].is_none() && reports.newest().is_none() {
+            reports.0[0] = Some(clients[0].who_am_i().await?);
+        }
+        let link = reports.newest();
+        let home = link.as_ref().map(Newest::home).unwrap_or_default();
+        let site = link.as_ref().map_or(0, Newest::origin);
+        let own_word = reports.0[site].as_ref().map(|who| &who.cluster_id);
+        let cluster_id = own_word.or(link.map(|link| &link.row.peer_cluster_id));
+        let cluster_id = cluster_id.expect("the site or its peer has answered").clone();
+        let sites = Self {
+            clients,
+            reports: Mutex::new(reports),
+            home: Mutex::new(home),
+            moved: Mutex::default(),
+        };
+        Ok((sites, Origin { site, cluster_id }))
+    }
+
+    pub fn home(&self) -> Home {
+        *self.home.lock()
+    }
+
+    pub fn client(&self, home: Home) -> &Client {
+        &self.clients[home.site]
+    }
+
+    /// The clients of the other sites.
+    pub fn away_from(&self, home: Home) -> Vec<Client> {
+        let others = self.clients.iter().enumerate().filter(|(site, _)| *site != home.site);
+        others.map(|(_, client)| client.with_timeout(SITE_TIMEOUT)).collect()
+    }
+
+    pub fn are_several(&self) -> bool {
+        self.clients.len() > 1
+    }
+
+    /// Whether the gateway has just moved.
+    pub fn is_settling(&self) -> bool {
+        self.moved.lock().is_some_and(|moved| moved.elapsed() < 2 * MOVE_WITHIN)
+    }
+
+    /// Whether the home is a mirror that has been the source. In doubt it is, so clients retry.
+    pub async fn has_handed_over(&self) -> bool {
+        let was_source = |link: &LinkStatus| link.role() == LinkRole::Copy && link.term > 1;
+        ask(self.client(self.home())).await.ok().is_none_or(|who| who.links.iter().any(was_source))
+    }
+
+    /// Returns when the home has changed. A site that hangs doesn't delay the others' answers.
+    pub async fn moves(&self) {
+        if !self.are_several() {
+            return std::future::pending().await;
+        }
+        let ask_again = |site: usize| async move {
+            sleep(ASK_EVERY).await;
+            (site, ask(&self.clients[site]).await)
+        };
+        let mut asking: stream::FuturesUnordered<_> =
+            (0..self.clients.len()).map(ask_again).collect();
+        while let Some((site, answer)) = asking.next().await {
+            asking.push(ask_again(site));
+            // A site may be off for good reasons. If it is the home, the lease reports that.
+            let Ok(who) = answer else { continue };
+            let mut reports = self.reports.lock();
+            reports.0[site] = Some(who);
+            if let Some(home) = reports.next_home(self.home()) {
+                *self.home.lock() = home;
+                *self.moved.lock() = Some(Instant::now());
+                return;
+            }
+        }
+    }
+}
+
+async fn ask(site: &Client) -> Result<WhoAmIResponse, Error> {
+    site.with_timeout(SITE_TIMEOUT).who_am_i().await
+}
+
+#[cfg(test)]
+mod tests {
+    use LinkRole::{Copy, Source};
+
+    use super::*;
+
+    fn reports(sites: [Option<(LinkRole, u64)>; 2]) -> Reports {
+        let report = |site: u8| {
+            let (role, term) = sites[usize::from(site)]?;
+            let peer_cluster_id = vec![1 - site].into();
+            let link =
+                LinkStatus { role: role.into(), term, peer_cluster_id, ..Default::default() };
+            Some(WhoAmIResponse {
+                cluster_id: vec![site].into(),
+                links: vec![link],
+                ..Default::default()
+            })
+        };
+        Reports(vec![report(0), report(1)])
+    }
+
+    #[test]
+    fn either_site_shows_the_home_and_the_origin() {
+        let table = [
+            ([Some((Copy, 1)), Some((Source, 1))], 1, 1),
+            ([Some((Copy, 1)), None], 1, 1),
+            ([None, Some((Source, 2))], 1, 0),
+            ([Some((Source, 1)), Some((Source, 2))], 1, 0),
+            ([Some((Source, 3)), Some((Copy, 3))], 0, 0),
+        ];
+        for (sites, home, origin) in table {
+            let reports = reports(sites);
+            let link = reports.newest().unwrap();
+            assert_eq!((link.home().site, link.origin()), (home, origin), "{sites:?}");
+        }
+    }
+
+    #[test]
+    fn a_gateway_moves_only_to_an_open_site_in_a_later_term() {
+        let home = Home { site: 1, term: Some(Term { link: 0, number: 2 }) };
+        let next = |sites| reports(sites).next_home(home).map(|home| home.site);
+        assert_eq!(next([Some((Source, 1)), None]), None);
+        assert_eq!(next([Some((Copy, 2)), Some((Copy, 3))]), None);
+        assert_eq!(next([Some((Source, 3)), Some((Source, 2))]), Some(0));
+    }
+}
