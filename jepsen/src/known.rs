@@ -20,18 +20,6 @@ pub const ALL: &[Known] = &[
         name: "archive-future-sticks",
         what: "an archive keeps the time of an archiver whose clock was ahead",
     },
-    Known {
-        name: "promotion-unnoticed",
-        what: "a promotion keeps the leader epoch, so Kafka's consumers can't notice the fork",
-    },
-    Known {
-        name: "restore-unnoticed",
-        what: "a restore keeps the leader epoch, so Kafka's consumers can't notice the fork",
-    },
-    Known {
-        name: "group-left-behind",
-        what: "a switch carries a consumer group's offsets, but not the group",
-    },
 ];
 
 /// Records the result of the case with this name. `failure` is what it saw, or `None` if it passed.

@@ -115,3 +115,21 @@ fn a_released_level_has_no_topics_pattern() {
     let answer = Group::at(FormatLevel::SPLITS).run(change("a/#", create(Role::Source, 0)));
     assert!(matches!(answer, Err(Refused::Undecodable(_))), "{answer:?}");
 }
+
+#[test]
+fn the_gateways_logs_leave_their_link_when_the_level_rises() {
+    const LOG: &str = "_kafka/groups/0";
+    let mut group = Group::at(FormatLevel::SPLITS);
+    group.ok(change("*", create(Role::Copy, 0)));
+    let copied = LogUpdate { name: plain(LOG).name, ..update(source(), &[]) };
+    let copy = request(&mut group, "*", copied.clone());
+    group.ok(copy);
+    assert!(matches!(group.run(append_to(LOG)), Err(Refused::Mirrored { .. })));
+
+    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    let delete = request(&mut group, "*", LogUpdate { source: None, ..copied });
+    group.ok(delete);
+    group.ok(change("*", LinkChange::Seal { term: 2 }));
+    group.ok(append_to(LOG));
+    group.ok(plain("_kafka/brokers"));
+}

@@ -2,7 +2,7 @@
 
 use std::str::FromStr as _;
 
-use axum::{http::HeaderMap, response::Response};
+use axum::{http::{HeaderMap, header::USER_AGENT}, response::Response};
 use quorate_client::{AckLevel, AppendOptions, Appended, Batch, ProducerId};
 use quorate_kit::input::document::KeyField;
 use serde_json::json;
@@ -20,7 +20,7 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("POST", "/v1/logs/{name}/records", |i| Box::pin(append(i)))
-        .query(&["format", "key_field", "ack", "receipt"])
+        .query(&["format", "key_field", "ack", "receipt", "at_least_once"])
         .headers(&[
             EXPECTED_OFFSET,
             WRITER_EPOCH,
@@ -66,6 +66,7 @@ async fn append(
         level => &client.with_acknowledgement(level),
     };
     let wants_receipt = call.query("receipt", bool::from_str)?.unwrap_or_default();
+    let at_least_once = at_least_once(call, headers)?;
     let options = AppendOptions {
         expected_offset: call.header(EXPECTED_OFFSET, number)?,
         writer_epoch: call.header(WRITER_EPOCH, number)?,
@@ -88,8 +89,15 @@ async fn append(
     } else {
         client.append_once(&call.log, batch, &options).await
     };
-    let appended = appended.map_err(|error| Problem::of_append(error, repeatable))?;
+    let appended = appended.map_err(|error| Problem::of_append(error, repeatable || at_least_once))?;
     Ok(answer(&appended, durable_on))
+}
+
+/// Whether the sender prefers duplicates to a loss, so that an unknown outcome gets a status that
+/// it retries. Fluent Bit can't give a request a key, and discards its lines after a 409.
+pub fn at_least_once(call: &Call, headers: &HeaderMap) -> Result<bool, Problem> {
+    let is_fluent_bit = headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Fluent-Bit"));
+    Ok(call.query("at_least_once", bool::from_str)?.unwrap_or(is_fluent_bit))
 }
 
 /// How the body is divided into records.

@@ -13,7 +13,7 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("POST", "/v1/topics/{name}/records", |i| Box::pin(produce(i)))
-        .query(&["format", "key_field", "ack"])
+        .query(&["format", "key_field", "ack", "at_least_once"])
         .headers(&[IDEMPOTENCY_KEY])];
 
 /// # Errors
@@ -23,6 +23,7 @@ async fn produce(
 ) -> Result<Response, Problem> {
     let content = append::content(call, headers)?;
     let id = call.header(IDEMPOTENCY_KEY, append::key)?;
+    let repeatable = append::at_least_once(call, headers)? || id.is_some();
     let topics = match call.query("ack", append::ack)?.unwrap_or_default() {
         // Another client would not share this one's producers.
         AckLevel::Quorum => client.topics(),
@@ -31,7 +32,7 @@ async fn produce(
     let batch = append::batch(content, upload).await?;
     let topic = topics.find_available(&call.log).await.map_err(TopicError::into_error)?;
     let appended = topics.append(&topic, &batch, id).await;
-    let appended = appended.map_err(|error| Problem::of_append(error.into(), id.is_some()))?;
+    let appended = appended.map_err(|error| Problem::of_append(error.into(), repeatable))?;
     let partitions = appended.iter().map(|(partition, appended)| {
         json!({
             "partition": partition,

@@ -328,4 +328,5 @@ fn an_append_waits_for_copies_and_names_them() {
     let late = post("ack=all").with(409);
     assert_eq!((&late["kind"], &late["effect"]), (&json!("DEADLINE"), &json!("APPLIED")));
     assert_eq!(cluster.next_offset("l"), 4);
+    post("ack=all&at_least_once=true").with(504);
 }

@@ -75,7 +75,7 @@ impl Sdk {
 }
 
 /// For the partitions 0, 1, ... at these offsets. It does not wait.
-fn request(name: &str, offsets: &[i64], partition_max_bytes: i32) -> FetchRequest {
+pub(super) fn request(name: &str, offsets: &[i64], partition_max_bytes: i32) -> FetchRequest {
     let partitions = offsets.iter().zip(0..).map(|(offset, index)| {
         let partition = FetchPartition::default().with_partition(index).with_fetch_offset(*offset);
         partition.with_partition_max_bytes(partition_max_bytes)
@@ -88,7 +88,7 @@ fn waiting(name: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest {
     request(name, offsets, MIB).with_min_bytes(1).with_max_wait_ms(max_wait_ms)
 }
 
-fn fetch(connection: &mut Connection, request: &FetchRequest) -> Vec<PartitionData> {
+pub(super) fn fetch(connection: &mut Connection, request: &FetchRequest) -> Vec<PartitionData> {
     connection.send(12, request);
     receive(connection)
 }
@@ -106,7 +106,7 @@ fn error(data: &PartitionData) -> Option<ResponseError> {
 }
 
 #[track_caller]
-fn records(data: &PartitionData) -> Vec<Record> {
+pub(super) fn records(data: &PartitionData) -> Vec<Record> {
     assert_eq!(error(data), None);
     let batches = RecordBatchDecoder::decode_all(&mut data.records.clone().unwrap()).unwrap();
     batches.into_iter().flat_map(|batch| batch.records).collect()
@@ -462,9 +462,12 @@ fn expired_records_come_from_the_archive_up_to_a_gap() {
     let log = Archived::with_a_gap();
     let gateway = Gateway::start(&log.cluster, &[]);
     let connection = &mut gateway.connect();
-    assert_eq!(list(connection, "l", EARLIEST), Ok((30, -1)));
+    assert_eq!(list(connection, "l", EARLIEST), Ok((0, -1)));
+    assert_eq!(list(connection, "l", 1).unwrap().0, 0);
+    assert_eq!(list(connection, "l", i64::MAX), Ok((-1, -1)));
     let data = fetch_one(connection, "l", 2, MIB);
     assert_eq!((offsets(&data), data.log_start_offset), (Vec::from_iter(2..10), 2));
     assert_eq!(error(&fetch_one(connection, "l", 10, MIB)), Some(ResponseError::OffsetOutOfRange));
+    assert_eq!(list_in(7, connection, "l", EARLIEST), Ok((20, -1)), "a reset must not loop");
     assert_eq!(offsets(&fetch_one(connection, "l", 20, MIB)), Vec::from_iter(20..35));
 }

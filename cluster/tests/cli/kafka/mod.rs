@@ -6,5 +6,6 @@ pub mod groups;
 pub mod harness;
 mod produce;
 mod security;
+mod sites;
 mod status_page;
 mod topics;

@@ -70,14 +70,14 @@ fn outcome(answer: ProduceResponse) -> Result<i64, ResponseError> {
 }
 
 impl Connection {
-    fn new_producer(&mut self) -> i64 {
+    pub(super) fn new_producer(&mut self) -> i64 {
         let answer = self.call(4, &InitProducerIdRequest::default().with_transactional_id(None));
         assert_eq!((answer.error_code, answer.producer_epoch), (0, 0));
         answer.producer_id.0
     }
 
     #[track_caller]
-    fn append(
+    pub(super) fn append(
         &mut self,
         log: &str,
         numbered: Numbered,

@@ -39,23 +39,28 @@ pub(in crate::workload::application) async fn find_fork(
         for partition in 0..old_epochs.len() {
             if !connection.fetch(topic, partition, instance.found.end(partition)).await?.is_empty()
             {
-                return Ok(partition);
+                return Ok(());
             }
         }
         anyhow::bail!("no partition has a new record")
     };
-    let partition = insist("writing after a fork", has_grown).await?;
-    let log = log_of(topic, partition);
-    let fork = instance.found.end(partition);
-    let old = old_epochs[partition];
-    let new = insist("describing the orders", async || connection.epochs().await).await?[partition];
-    let ask = async || connection.ask(json!({"do": "epoch-end", "log": log, "epoch": old})).await;
-    let end: i64 = insist("asking for the end of an epoch", ask).await?;
-
-    let what = format!("{log} forked at {fork}; its epoch is {new}, and epoch {old} ends at {end}");
-    let is_unnoticed = new == old && end > fork.cast_signed();
-    let is_found = new > old && end == fork.cast_signed();
-    ensure!(is_unnoticed || is_found, Finding { name: "app-wrong-fork", what });
-    known::judge(&world.recorder, name, is_unnoticed.then_some(what));
+    insist("writing after a fork", has_grown).await?;
+    for (partition, &old) in old_epochs.iter().enumerate() {
+        let log = log_of(topic, partition);
+        let fork = instance.found.end(partition);
+        let ask = async || connection.ask(json!({"do": "epoch-end", "log": log, "epoch": old})).await;
+        let end: i64 = insist("asking for the end of an epoch", ask).await?;
+        let what = format!("{log} forked at {fork}, but epoch {old} ends at {end}");
+        ensure!(end == fork.cast_signed(), Finding { name: "app-wrong-fork", what });
+    }
+    // Metadata may lag, because a fetch with an old epoch is refused.
+    let have_risen = async || {
+        let new = connection.epochs().await?;
+        let all = new.iter().zip(old_epochs).all(|(new, old)| new > old);
+        ensure!(all, "the epochs were {old_epochs:?}, and are {new:?}");
+        Ok(())
+    };
+    let failure = insist("raising the leader epochs", have_risen).await.err();
+    known::judge(&world.recorder, name, failure.map(|why| format!("{why:#}")));
     Ok(())
 }

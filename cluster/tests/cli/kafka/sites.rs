@@ -1,0 +1,170 @@
+//! Switches, promotions and restores, as Kafka's clients see them.
+
+use kafka_protocol::{
+    ResponseError::{self, *},
+    messages::{
+        MetadataRequest, OffsetForLeaderEpochRequest,
+        metadata_request::MetadataRequestTopic,
+        offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
+    },
+};
+
+use super::{
+    fetch,
+    groups::client::{Member, SUBSCRIPTION, TOPIC, result},
+    harness::{Gateway, topic},
+};
+use crate::{cluster::Cluster, sites::Site};
+
+const GROUP: &str = "123456789";
+/// Where the other site keeps that group.
+const STANDBY: &str = "_kafka/standby/3";
+/// The second partition, which the cache of topics treats differently.
+const LOG: &str = "orders/1";
+
+fn append(cluster: &Cluster, records: usize) {
+    assert!(cluster.quorate_with(&["append", LOG], "r\n".repeat(records).as_bytes()).status.success());
+}
+
+fn joined(gateway: &Gateway, group: &str) -> Member {
+    let mut member = Member::new(gateway.connect(), group);
+    member.join(7, SUBSCRIPTION).unwrap();
+    member.sync(5, b"mine").unwrap();
+    member
+}
+
+fn committed(member: &mut Member) -> i64 {
+    member.fetch(7, Some(&[1])).unwrap()[0].1
+}
+
+/// The leader epoch in the metadata, or 0 during an outage.
+fn epoch(gateway: &Gateway) -> i32 {
+    let wanted = MetadataRequestTopic::default().with_name(Some(topic(TOPIC)));
+    let answer = gateway.connect().call(9, &MetadataRequest::default().with_topics(Some(vec![wanted])));
+    answer.topics[0].partitions.get(1).map_or(0, |partition| partition.leader_epoch)
+}
+
+/// The leader epoch of each record from `offset` on.
+fn read(gateway: &Gateway, offset: i64, epoch: i32) -> Result<Vec<i32>, ResponseError> {
+    let mut request = fetch::request(TOPIC, &[0, offset], 1 << 20);
+    request.topics[0].partitions[1].current_leader_epoch = epoch;
+    let data = &fetch::fetch(&mut gateway.connect(), &request)[1];
+    result(data.error_code)?;
+    Ok(fetch::records(data).iter().map(|record| record.partition_leader_epoch).collect())
+}
+
+fn end_of(gateway: &Gateway, epoch: i32) -> i64 {
+    let partition = OffsetForLeaderPartition::default().with_partition(1).with_leader_epoch(epoch);
+    let wanted = OffsetForLeaderTopic::default().with_topic(topic(TOPIC)).with_partitions(vec![partition]);
+    let request = OffsetForLeaderEpochRequest::default().with_topics(vec![wanted]);
+    gateway.connect().call(4, &request).topics[0].partitions[0].end_offset
+}
+
+#[test]
+fn a_restore_begins_an_epoch_and_earlier_consumers_cannot_pass_the_fork() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 2, &[]);
+    append(&cluster, 2);
+    let mut member = joined(&gateway, GROUP);
+    member.commit(8, &[(1, 1, "")]).unwrap();
+    let archive = cluster.path("archive").display().to_string();
+    cluster.ok(&["archive", "run", "--once", "--hold-bytes", "0", "--to", &archive]);
+    append(&cluster, 1);
+    assert_eq!(read(&gateway, 0, 0), Ok(vec![0; 3]));
+    cluster.ok(&["topic", "delete", TOPIC, "--yes"]);
+    cluster.ok(&["restore", "--yes", "--logs", TOPIC, "--from", &archive]);
+    append(&cluster, 2);
+
+    assert_eq!(read(&gateway, 3, 0), Err(FencedLeaderEpoch));
+    cluster.wait("a new epoch", |_| epoch(&gateway) > 0);
+    let new = epoch(&gateway);
+    assert_eq!([end_of(&gateway, 0), end_of(&gateway, new)], [2, 4]);
+    assert_eq!(read(&gateway, 0, new), Ok(vec![0, 0, new, new]));
+    assert_eq!(read(&gateway, 0, new + 1), Err(UnknownLeaderEpoch));
+
+    assert_eq!(member.commit(8, &[(1, 3, "")]), Err(UnknownMemberId));
+    let mut alone = Member::new(gateway.connect(), "alone");
+    let mut stale = alone.commit_request(&[(1, 3, "")]);
+    stale.topics[0].partitions[0].committed_leader_epoch = 0;
+    let refused = alone.call(8, &stale, |answer| answer.topics[0].partitions[0].error_code);
+    assert_eq!(refused.err(), Some(IllegalGeneration));
+    let mut member = joined(&gateway, GROUP);
+    assert_eq!(committed(&mut member), 1);
+    member.commit(8, &[(1, 4, "")]).unwrap();
+    let answer = member.call(7, &member.fetch_request(None), |answer| answer.error_code).unwrap();
+    assert_eq!(answer.topics[0].partitions[0].committed_leader_epoch, new);
+
+    // A client that keeps the epoch of a deleted topic reads its successor from the beginning.
+    cluster.ok(&["topic", "delete", TOPIC, "--yes"]);
+    gateway.connect().create_topic(TOPIC, 2, &[]);
+    append(&cluster, 1);
+    assert_eq!(end_of(&gateway, new), 0);
+    assert_eq!(read(&gateway, 0, new), Ok(vec![0]));
+}
+
+#[test]
+fn a_mirror_of_everything_has_its_own_groups_and_lists_the_copied_ones() {
+    let (eu, us) = Site::pair();
+    let source = Gateway::start(&eu, &[]);
+    let mirror = Gateway::start(&us, &["--mirror-consistency", "eventual"]);
+    source.connect().create_topic(TOPIC, 2, &[]);
+    append(&eu, 2);
+    joined(&source, GROUP).commit(8, &[(1, 1, "")]).unwrap();
+    let runner = us.mirror("dr", &eu, "*");
+    runner.cut();
+
+    assert_eq!(read(&mirror, 0, 0), Ok(vec![0; 2]));
+    assert_eq!(read(&mirror, 3, 0), Err(NotLeaderOrFollower), "the source may have that offset");
+    let mut own = joined(&mirror, "reports");
+    own.commit(8, &[(1, 2, "")]).unwrap();
+    assert_eq!(committed(&mut own), 2);
+    let mut copied = Member::new(mirror.connect(), GROUP);
+    assert!(copied.is_listed(4));
+    assert_eq!(&*copied.describe(5).unwrap().group_state, "Empty");
+    let join = copied.join_request(SUBSCRIPTION);
+    us.wait("a refusal", |_| result(copied.connection.call(7, &join).error_code) == Err(PolicyViolation));
+
+    runner.heal();
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);
+    assert_eq!(source.connect().append(LOG, (-1, -1, -1), &["r"]), Err(NotLeaderOrFollower));
+    assert_eq!(copied.fetch(7, None).unwrap(), [(1, 1, String::new())]);
+    copied.delete(2).unwrap();
+    assert!(!copied.is_listed(4));
+}
+
+#[test]
+fn members_and_producers_continue_through_switches_and_without_the_old_site() {
+    let (mut eu, us) = Site::pair();
+    eu.ok(&["topic", "create", TOPIC, "--partitions", "2"]);
+    let _runner = us.mirror("dr", &eu, TOPIC);
+    let mut gateway = Gateway::start(&us, &["--other-site", &eu.profile]);
+    let mut member = joined(&gateway, GROUP);
+    let mut producer = gateway.connect();
+    let id = producer.new_producer();
+    let has_standby = |site: &Cluster, term: &str| {
+        site.quorate(&["log", "describe", STANDBY]).status.success()
+            && site.json(&["log", "describe", STANDBY])["attributes"]["groups.term"] == term
+    };
+    for (sequence, (new, old)) in (0..).zip([(&us, &eu), (&eu, &us)]) {
+        let offset = i64::from(sequence);
+        assert_eq!(producer.append(LOG, (id, 0, sequence), &["r"]), Ok(offset));
+        new.ok(&["mirror", "switch", "dr", "--from", &old.profile]);
+        assert_eq!(producer.append(LOG, (id, 0, sequence), &["r"]), Ok(offset), "a repetition");
+        member.commit(8, &[(1, offset, "")]).unwrap();
+        old.wait("the gateway to move", |old| has_standby(old, &(sequence + 2).to_string()));
+        member.commit(8, &[(1, offset + 1, "")]).unwrap();
+    }
+
+    // Only the standby copy is left of the group.
+    gateway.process.kill().unwrap();
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);
+    eu.cluster.kill_node(1);
+    gateway.restart(&us);
+    let mut member = member.on(gateway.connect());
+    assert_eq!(member.sync(5, b"").unwrap(), "mine", "there is no rebalance");
+    assert_eq!(committed(&mut member), 2);
+    assert_eq!(gateway.connect().append(LOG, (id, 0, 2), &["r"]), Ok(2));
+    member.commit(8, &[(1, 3, "")]).unwrap();
+    assert_eq!(read(&gateway, 0, 0), Ok(vec![0; 3]));
+}
