@@ -3,13 +3,7 @@
 use bytes::Bytes;
 use quorate_proto::v1 as wire;
 
-use crate::{
-    call::{Call, rpc},
-    client::Client,
-    errors::Result,
-    position::Position,
-    retry::Safety,
-};
+use crate::{call::Call, client::Client, errors::Result, position::Position, retry::Safety};
 
 /// Only cursors whose names begin with this can be committed. The permission `read` is enough to
 /// commit and to delete them.
@@ -54,7 +48,7 @@ impl Client {
             state: commit.state.clone(),
         };
         let call = Call::write("CommitCursor", log, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(commit_cursor, request)).await?;
+        let (answer, endpoint) = self.send_commit(call, request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         Ok(Position::from_bytes(answer.position))
     }

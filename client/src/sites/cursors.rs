@@ -39,6 +39,18 @@ impl Client {
         self.call(call, attempt).await
     }
 
+    pub(crate) async fn send_commit(
+        &self,
+        call: Call<'_>,
+        request: wire::CommitCursorRequest,
+    ) -> Result<(wire::CommitCursorResponse, Endpoint)> {
+        if !self.follows_sites() {
+            return self.call(call, rpc!(commit_cursor, request)).await;
+        }
+        let attempt = |transport, to, timeout| commit(transport, to, request.clone(), timeout);
+        self.call(call, attempt).await
+    }
+
     /// Waits, without a time limit, until one of the client's sites writes `log`. A client that has
     /// one site and doesn't [wait for a switch](crate::ClientBuilder::wait_for_switch) returns at once.
     ///
@@ -85,6 +97,20 @@ async fn set(
     let began = runtime::now();
     let log = request.log.clone();
     let answer = transport.set_cursor(&to, request, timeout).await?;
+    let checked =
+        check_writes(&*transport, &to, &log, timeout.saturating_sub(began.elapsed())).await;
+    checked.map(|()| answer).map_err(|error| error.after_unknown(true, false))
+}
+
+async fn commit(
+    transport: Arc<dyn Transport>,
+    to: Endpoint,
+    request: wire::CommitCursorRequest,
+    timeout: Duration,
+) -> Result<wire::CommitCursorResponse> {
+    let began = runtime::now();
+    let log = request.log.clone();
+    let answer = transport.commit_cursor(&to, request, timeout).await?;
     let checked =
         check_writes(&*transport, &to, &log, timeout.saturating_sub(began.elapsed())).await;
     checked.map(|()| answer).map_err(|error| error.after_unknown(true, false))

@@ -2,7 +2,10 @@
 
 use std::str::FromStr as _;
 
-use axum::{http::{HeaderMap, header::USER_AGENT}, response::Response};
+use axum::{
+    http::{HeaderMap, header::USER_AGENT},
+    response::Response,
+};
 use quorate_client::{AckLevel, AppendOptions, Appended, Batch, ProducerId};
 use quorate_kit::input::document::KeyField;
 use serde_json::json;
@@ -89,14 +92,16 @@ async fn append(
     } else {
         client.append_once(&call.log, batch, &options).await
     };
-    let appended = appended.map_err(|error| Problem::of_append(error, repeatable || at_least_once))?;
+    let appended =
+        appended.map_err(|error| Problem::of_append(error, repeatable || at_least_once))?;
     Ok(answer(&appended, durable_on))
 }
 
 /// Whether the sender prefers duplicates to a loss, so that an unknown outcome gets a status that
 /// it retries. Fluent Bit can't give a request a key, and discards its lines after a 409.
 pub fn at_least_once(call: &Call, headers: &HeaderMap) -> Result<bool, Problem> {
-    let is_fluent_bit = headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Fluent-Bit"));
+    let is_fluent_bit =
+        headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Fluent-Bit"));
     Ok(call.query("at_least_once", bool::from_str)?.unwrap_or(is_fluent_bit))
 }
 

@@ -25,7 +25,7 @@ use crate::{
     groups,
     report::Reporter,
     security::{Callers, Tls},
-    sites::{Origin, Sites},
+    sites::{Origin, Sites, sort_endpoints},
     wire::{Budget, Closed},
 };
 
@@ -67,6 +67,7 @@ pub fn run<'a>(
             )
         })?;
         let tls = Tls::open(args, global, &advertised.host)?.map(Arc::new);
+        let global = &sort_endpoints(global).await;
         let own = sdk::listening_client(global, |_| {})?;
         let mut interrupted = std::pin::pin!(interrupt());
         let Joined { who, sites, origin, brokers } = tokio::select! {

@@ -4,7 +4,7 @@
 //! to no link, so all gateways keep them at the source of the link between their sites, and move
 //! when that changes.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
@@ -13,6 +13,7 @@ use quorate_client::{
     Client, Error, WhoAmIResponse,
     copy::{LinkRole, LinkStatus},
 };
+use quorate_kit::{options::Global, sdk};
 use tokio::time::{Instant, sleep};
 
 const ASK_EVERY: Duration = Duration::from_millis(250);
@@ -193,6 +194,37 @@ impl Sites {
             }
         }
     }
+}
+
+/// The same options with one site for each cluster, if `--endpoints` has nodes of linked clusters.
+/// The SDK would find that out only after a refusal, but a gateway has to begin at the right home.
+pub(crate) async fn sort_endpoints(global: &Global) -> Global {
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    let urls = global.endpoints();
+    if urls.len() < 2 || !global.other_sites.opened.is_empty() {
+        return global.clone();
+    }
+    let only =
+        |urls: &str| Some(Global { given_endpoints: Some(urls.parse().ok()?), ..global.clone() });
+    // Nodes that don't answer are found later, through the others.
+    let answers = urls.iter().map(|url| async move {
+        let client = sdk::builder(&only(url)?).request_timeout(TIMEOUT).build().ok()?;
+        Some((url.as_str(), client.who_am_i().await.ok()?))
+    });
+    let mut clusters = BTreeMap::<Bytes, Vec<&str>>::new();
+    let mut peers = Vec::new();
+    for (url, who) in join_all(answers).await.into_iter().flatten() {
+        peers.extend(who.links.into_iter().map(|link| link.peer_cluster_id));
+        clusters.entry(who.cluster_id).or_default().push(url);
+    }
+    let mut sites: Vec<Global> =
+        clusters.values().filter_map(|urls| only(&urls.join(","))).collect();
+    if sites.len() < 2 || !clusters.keys().all(|id| peers.contains(id)) {
+        return global.clone();
+    }
+    let mut first = sites.remove(0);
+    first.other_sites.opened = sites;
+    first
 }
 
 async fn ask(site: &Client) -> Result<WhoAmIResponse, Error> {

@@ -329,4 +329,6 @@ fn an_append_waits_for_copies_and_names_them() {
     assert_eq!((&late["kind"], &late["effect"]), (&json!("DEADLINE"), &json!("APPLIED")));
     assert_eq!(cluster.next_offset("l"), 4);
     post("ack=all&at_least_once=true").with(504);
+    let fluent_bit = [("Content-Type", TEXT), ("User-Agent", "Fluent-Bit")];
+    gateway.send("POST", "/v1/logs/l/records?ack=all", &fluent_bit, b"x").with(504);
 }

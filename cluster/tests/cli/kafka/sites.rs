@@ -23,7 +23,9 @@ const STANDBY: &str = "_kafka/standby/3";
 const LOG: &str = "orders/1";
 
 fn append(cluster: &Cluster, records: usize) {
-    assert!(cluster.quorate_with(&["append", LOG], "r\n".repeat(records).as_bytes()).status.success());
+    assert!(
+        cluster.quorate_with(&["append", LOG], "r\n".repeat(records).as_bytes()).status.success()
+    );
 }
 
 fn joined(gateway: &Gateway, group: &str) -> Member {
@@ -40,7 +42,8 @@ fn committed(member: &mut Member) -> i64 {
 /// The leader epoch in the metadata, or 0 during an outage.
 fn epoch(gateway: &Gateway) -> i32 {
     let wanted = MetadataRequestTopic::default().with_name(Some(topic(TOPIC)));
-    let answer = gateway.connect().call(9, &MetadataRequest::default().with_topics(Some(vec![wanted])));
+    let answer =
+        gateway.connect().call(9, &MetadataRequest::default().with_topics(Some(vec![wanted])));
     answer.topics[0].partitions.get(1).map_or(0, |partition| partition.leader_epoch)
 }
 
@@ -55,7 +58,8 @@ fn read(gateway: &Gateway, offset: i64, epoch: i32) -> Result<Vec<i32>, Response
 
 fn end_of(gateway: &Gateway, epoch: i32) -> i64 {
     let partition = OffsetForLeaderPartition::default().with_partition(1).with_leader_epoch(epoch);
-    let wanted = OffsetForLeaderTopic::default().with_topic(topic(TOPIC)).with_partitions(vec![partition]);
+    let wanted =
+        OffsetForLeaderTopic::default().with_topic(topic(TOPIC)).with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default().with_topics(vec![wanted]);
     gateway.connect().call(4, &request).topics[0].partitions[0].end_offset
 }
@@ -123,7 +127,9 @@ fn a_mirror_of_everything_has_its_own_groups_and_lists_the_copied_ones() {
     assert!(copied.is_listed(4));
     assert_eq!(&*copied.describe(5).unwrap().group_state, "Empty");
     let join = copied.join_request(SUBSCRIPTION);
-    us.wait("a refusal", |_| result(copied.connection.call(7, &join).error_code) == Err(PolicyViolation));
+    us.wait("a refusal", |_| {
+        result(copied.connection.call(7, &join).error_code) == Err(PolicyViolation)
+    });
 
     runner.heal();
     us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);

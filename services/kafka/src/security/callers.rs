@@ -88,12 +88,12 @@ impl Callers {
 
     /// A client with the gateway's own permissions.
     pub fn own(&self) -> Result<Client, Error> {
-        sdk::builder(&self.global).follow_promotions(true).build()
+        sdk::builder(&self.global).build()
     }
 
     /// A client with the permissions of `principal`. Its calls are refused unless the gateway may `delegate`.
     pub fn acting_for(&self, principal: &str) -> Result<Client, Error> {
-        sdk::builder(&self.global).follow_promotions(true).acting_for(principal).build()
+        sdk::builder(&self.global).acting_for(principal).build()
     }
 
     fn client(&self, credentials: &Credentials) -> Result<Client, Error> {
@@ -103,7 +103,7 @@ impl Callers {
             Credentials::Token(token) => {
                 let global = self.global.clone();
                 let cluster = Global { certificate: None, key: None, token_file: None, ..global };
-                sdk::builder(&cluster).follow_promotions(true).token(token.secret()).build()
+                sdk::builder(&cluster).token(token.secret()).build()
             }
         }
     }

@@ -48,7 +48,8 @@ pub(in crate::workload::application) async fn find_fork(
     for (partition, &old) in old_epochs.iter().enumerate() {
         let log = log_of(topic, partition);
         let fork = instance.found.end(partition);
-        let ask = async || connection.ask(json!({"do": "epoch-end", "log": log, "epoch": old})).await;
+        let ask =
+            async || connection.ask(json!({"do": "epoch-end", "log": log, "epoch": old})).await;
         let end: i64 = insist("asking for the end of an epoch", ask).await?;
         let what = format!("{log} forked at {fork}, but epoch {old} ends at {end}");
         ensure!(end == fork.cast_signed(), Finding { name: "app-wrong-fork", what });
