@@ -1,6 +1,6 @@
 //! `quorate access`.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use quorate_client::AccessRule;
@@ -35,6 +35,8 @@ pub enum AccessCommand {
     Token(TokenArgs),
     /// Revoke a token, or all permissions of a principal
     Revoke(RevokeArgs),
+    /// Copy principals and their tokens from another cluster
+    Copy(CopyPrincipalsArgs),
     /// Explain whether a principal is allowed an action
     Explain(ExplainArgs),
     /// Turn on access control: refuse callers without permission
@@ -105,6 +107,36 @@ pub struct RevokeArgs {
     /// Only this token: its id in quorate access show, or the token itself
     #[arg(long, value_name = "ID")]
     pub token: Option<String>,
+}
+
+/// Copy principals and their tokens from another cluster.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    quorate access copy --from eu.toml --dry-run\n  \
+    quorate access copy --from eu.toml\n  \
+    quorate access copy --from eu.toml --principal billing --overwrite billing\n\n\
+    Copies rules, limits and the tokens' hashes, so that programs can use the same token at both \
+    clusters. Repeat it to copy later changes and revocations. Whatever was revoked or changed at \
+    this cluster is withheld and listed, and the exit code is then 4. This cluster's own \
+    administrators and runners are never changed. You must be an administrator here, and need \
+    access and read:_quorate/audit at the other cluster.")]
+pub struct CopyPrincipalsArgs {
+    /// The other cluster's profile: endpoints, ca, certificate, key and token_file
+    #[arg(long, value_name = "PROFILE")]
+    pub from: PathBuf,
+    /// Copy only this principal; can be repeated [default: all without admin or replicate]
+    #[arg(long = "principal", value_name = "NAME")]
+    pub principals: Vec<String>,
+    /// Leave this principal as it is; can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub except: Vec<String>,
+    /// Replace this principal although it was changed or revoked here. It loses the tokens that
+    /// were issued here, and revoked tokens stay revoked; can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub overwrite: Vec<String>,
+    /// Only show what would change
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Explain whether a principal is allowed an action.

@@ -32,8 +32,8 @@ use quorate_mirror::commands::MirrorArgs;
 
 pub use self::{
     access::{
-        AccessArgs, AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, RevokeArgs,
-        TokenArgs,
+        AccessArgs, AccessCommand, AddPrincipalArgs, CopyPrincipalsArgs, EnforceArgs, ExplainArgs,
+        RevokeArgs, TokenArgs,
     },
     append::{AppendArgs, InputArgs, ProduceArgs},
     cert::{CertArgs, CertCommand, CheckArgs, InitArgs, Issuing, RenewArgs, ShowArgs},

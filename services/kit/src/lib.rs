@@ -6,6 +6,8 @@
 //! | [`sdk`] | the client SDK, set up from those options |
 //! | [`exit`], [`detail`] | exit codes and error messages, for people and for programs |
 //! | [`listing`] | the logs of the groups that are available |
+//! | [`access`] | changing principals, and copying them between clusters |
+//! | [`findings`] | the report of a drill |
 //! | [`input`] | from bytes to batches of records |
 //! | [`output`] | tables, records, units, the progress bar |
 //! | [`views`] | logs, retention and cursors as JSON |
@@ -17,11 +19,13 @@
 //! A service is a crate next to this one. It exports its arguments and a `run` function, which
 //! `quorate` calls, and reaches the cluster only through the SDK.
 
+pub mod access;
 pub mod confirm;
 pub mod consistency;
 pub mod detail;
 pub mod endpoints;
 pub mod exit;
+pub mod findings;
 pub mod input;
 pub mod listing;
 pub mod local_config;

@@ -64,6 +64,28 @@ pub fn complete(mut global: Global) -> Result<(Global, Option<Members>), Failure
     }
 }
 
+/// The options for the site of another profile.
+/// Starts from empty options, so that this site's credentials are never sent to the other.
+///
+/// # Errors
+/// The profile can't be used, or has no endpoints.
+pub async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
+    let (other, members) = complete(Global {
+        given_endpoints: None,
+        ca: None,
+        certificate: None,
+        key: None,
+        token_file: None,
+        profile: Some(from.to_owned()),
+        output: here.output,
+        given_timeout: here.given_timeout,
+        color: here.color,
+        other_sites: Default::default(),
+    })?;
+    let no_endpoints = || Failure::refused(format!("{} has no endpoints", from.display()));
+    Ok(members.ok_or_else(no_endpoints)?.complete(&other, false).await)
+}
+
 /// The profile that is used without `--profile`, if it exists.
 pub(crate) fn default_file() -> Option<PathBuf> {
     env::var_os("HOME").map(|home| Path::new(&home).join(DEFAULT))

@@ -1,19 +1,18 @@
 //! `quorate access`: who may do what.
 //!
-//! - `change`: reads the table of principals, changes it, and repeats that after a concurrent change.
+//! - `copy`: takes over the principals of another cluster.
 //! - `caller`: which principal this command is.
 //! - `text`: principals as people read them.
 
 mod caller;
-mod change;
+mod copy;
 mod text;
-
-use std::time::Duration;
 
 use quorate_client::{
     AccessRule, AccessToken, ChangeAccessRequest, GetAccessResponse, Principal, TokenHash,
 };
 use quorate_kit::{
+    access::{Access, Change, Changed},
     exit::{Exit, Failure},
     options::Global,
     output::{Output, units},
@@ -21,7 +20,6 @@ use quorate_kit::{
 use quorate_proto::groups::name_groups;
 use serde_json::json;
 
-use self::change::{Access, Change, Changed};
 use crate::args::{
     AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, RevokeArgs, TokenArgs,
 };
@@ -45,6 +43,7 @@ pub async fn run(
         AccessCommand::Add(args) => return add(&access, args, output).await,
         AccessCommand::Token(args) => return token(&access, args, output).await,
         AccessCommand::Revoke(args) => return revoke(&access, args, output).await,
+        AccessCommand::Copy(args) => return copy::run(&access, args, global, output).await,
         AccessCommand::Explain(args) => return explain(&access, args, output).await,
         AccessCommand::Enforce(args) => return enforce(&access, args, global, output).await,
     }
@@ -309,9 +308,6 @@ async fn enforce(
     });
     finish(&done.unconfirmed_nodes, &document, || text, output)
 }
-
-/// Between two tries, while there is no leader or somebody else changes the table.
-const PAUSE: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

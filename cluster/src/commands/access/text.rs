@@ -1,6 +1,7 @@
 //! Principals as people and programs read them.
 
 use quorate_client::{AccessRule, Principal, TokenHash};
+pub use quorate_kit::access::token_id as id;
 use quorate_kit::output::{Align, Table, units};
 use serde_json::{Value, json};
 
@@ -15,11 +16,6 @@ pub fn rules(rules: &[AccessRule]) -> String {
         [] => "nothing".to_owned(),
         rules => rules.iter().map(rule).collect::<Vec<_>>().join(" "),
     }
-}
-
-/// What a token is called: the beginning of its hash.
-pub fn id(token: &TokenHash) -> String {
-    units::hex(&token.sha256[..4.min(token.sha256.len())])
 }
 
 /// With the field names of `--output json`.

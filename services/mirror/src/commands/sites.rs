@@ -42,7 +42,7 @@ impl Sites {
         global: &Global,
         client: fn(&Global) -> Result<Client, Failure>,
     ) -> Result<Self, Failure> {
-        let other = other_site(from, global).await.and_then(|other| client(&other));
+        let other = profile::other_site(from, global).await.and_then(|other| client(&other));
         let other = other.map_err(|failure| failure.at("--from").advise(PROFILE))?;
         let mirror = Mirror::new(name, client(global)?, other.clone());
         Ok(Self {
@@ -66,24 +66,6 @@ impl Sites {
             error => error.into(),
         }
     }
-}
-
-/// Starts from empty options, so that this site's credentials are never sent to the other.
-async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
-    let (other, members) = profile::complete(Global {
-        given_endpoints: None,
-        ca: None,
-        certificate: None,
-        key: None,
-        token_file: None,
-        profile: Some(from.to_owned()),
-        output: here.output,
-        other_sites: Default::default(),
-        given_timeout: here.given_timeout,
-        color: here.color,
-    })?;
-    let no_endpoints = || Failure::refused(format!("{} has no endpoints", from.display()));
-    Ok(members.ok_or_else(no_endpoints)?.complete(&other, false).await)
 }
 
 impl From<Error> for Failure {

@@ -9,16 +9,18 @@ use quorate_client::{
     Admin, ChangeAccessRequest, ChangeAccessResponse, Client, Effect, Endpoint, Error, ErrorKind,
     GetAccessResponse, Principal,
 };
-use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 
-use super::PAUSE;
+use crate::{exit::Failure, options::Global, output::Output, sdk};
+
+/// Between two tries, while there is no leader or somebody else changes the table.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// How long to wait for a table of principals, if there is none yet.
 const FIRST_TABLE: Duration = Duration::from_secs(3);
 
 /// The table of principals of a cluster.
 pub struct Access {
-    client: Client,
+    pub(super) client: Client,
     output: Output,
 }
 
@@ -101,6 +103,12 @@ impl Access {
     /// They are invalid.
     pub fn new(global: &Global, output: Output) -> Result<Self, Failure> {
         Ok(Self { client: sdk::client(global)?, output })
+    }
+
+    /// For the cluster of this client.
+    #[must_use]
+    pub fn of(client: &Client, output: Output) -> Self {
+        Self { client: client.clone(), output }
     }
 
     fn nodes(&self) -> Nodes<'_> {

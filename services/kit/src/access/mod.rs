@@ -1,0 +1,51 @@
+//! A cluster's principals: changing them, and copying them from another cluster.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `change` | reads the table, changes it, and repeats that after a concurrent change |
+//! | `history` | what the audit log tells about each principal and token |
+//! | `plan` | decides what a copy changes and withholds; no I/O |
+//! | `copy` | carries out a plan, and reports it |
+
+mod change;
+mod copy;
+mod history;
+mod plan;
+#[cfg(test)]
+mod plan_tests;
+
+use quorate_client::{Principal, TokenHash};
+use quorate_proto::patterns;
+
+pub use self::{
+    change::{Access, Change, Changed},
+    copy::Copied,
+    history::Snapshot,
+    plan::{Plan, Selection},
+};
+use crate::output::units;
+
+/// What a token is called: the beginning of its hash.
+#[must_use]
+pub fn token_id(token: &TokenHash) -> String {
+    units::hex(&token.sha256[..4.min(token.sha256.len())])
+}
+
+/// Whether any of the principal's rules names this action.
+#[must_use]
+pub fn has_action(principal: &Principal, action: &str) -> bool {
+    principal.rules.iter().flat_map(|rule| &rule.actions).any(|named| named == action)
+}
+
+/// Whether this is an administrator or a runner. Each site has its own.
+#[must_use]
+pub fn is_operator(principal: &Principal) -> bool {
+    has_action(principal, "admin") || has_action(principal, "replicate")
+}
+
+/// Whether a rule allows the action on this log. This is for reports; the nodes authorize calls.
+#[must_use]
+pub fn may(principal: &Principal, action: &str, log: &str) -> bool {
+    let rules = principal.rules.iter().filter(|rule| patterns::matches(&rule.logs, log));
+    rules.flat_map(|rule| &rule.actions).any(|named| named == action || named == "admin")
+}
