@@ -231,6 +231,19 @@ impl Batch {
         Self { crc32c: crc32c::crc32c(&bytes), bytes: bytes.freeze(), records }
     }
 
+    /// A batch for each record.
+    pub(crate) fn split(&self) -> Result<Vec<Self>> {
+        let mut records = Records::of(self.bytes.clone());
+        let mut batches = Vec::new();
+        let mut start = 0;
+        while records.skip_one().transpose()?.is_some() {
+            let end = self.bytes.len() - records.rest.len();
+            batches.push(Self::encoded(self.bytes.slice(start..end), 1));
+            start = end;
+        }
+        Ok(batches)
+    }
+
     pub(crate) fn into_part(
         self,
         log: &str,

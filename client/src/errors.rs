@@ -335,7 +335,9 @@ impl Error {
         self
     }
 
-    pub(crate) fn is_unreached(&self) -> bool {
+    /// Returns whether no connection to the node could be made.
+    #[must_use]
+    pub fn is_unreached(&self) -> bool {
         self.0.unreached
     }
 

@@ -189,7 +189,9 @@ pub use hedge::Hedging;
 pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Trimmed};
 #[cfg(feature = "planted")]
 pub use outbox::plant;
-pub use outbox::{Outbox, OutboxBuilder, OutboxError, OutboxStatus, Staged};
+pub use outbox::{
+    Outbox, OutboxBuilder, OutboxError, OutboxFolder, OutboxStatus, SetAside, Staged,
+};
 pub use pipe::{AppendAttempt, AppendPipe};
 pub use position::{NotHex, Position, ProducerId};
 pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};

@@ -109,6 +109,11 @@ impl<C> Line<C> {
         &self.connection
     }
 
+    /// When a slow transfer last advanced on it.
+    pub fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
     fn longest_silence(&self) -> Duration {
         self.keepalive.interval + self.keepalive.timeout
     }

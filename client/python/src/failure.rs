@@ -113,6 +113,7 @@ fn of_outbox(py: Python<'_>, error: &OutboxError) -> PyResult<PyErr> {
         OutboxError::Diverged => ("diverged", "CONFLICT", "UNKNOWN"),
         OutboxError::ProgressLost => ("progress_lost", "CURSOR_NOT_FOUND", "UNKNOWN"),
         OutboxError::Lost { .. } => ("lost", "LOG_RECREATED", "NONE"),
+        OutboxError::SetAside { .. } => ("set_aside", "INVALID", "NONE"),
         _ => ("io", "INTERNAL", "UNKNOWN"),
     };
     let error = py

@@ -97,8 +97,15 @@ impl ToPython for OutboxStatus {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let waiting = self.waiting.as_ref().map(ToString::to_string);
         let stopped = self.stopped.as_ref().map(ToString::to_string);
-        let fields =
-            (self.staged, self.delivered, self.bytes, self.repaired_bytes, waiting, stopped);
+        let fields = (
+            self.staged,
+            self.delivered,
+            self.bytes,
+            self.repaired_bytes,
+            waiting,
+            stopped,
+            self.set_aside,
+        );
         Ok(py.import("quorate.results")?.call_method1("OutboxStatus", fields)?.unbind())
     }
 }

@@ -1,14 +1,14 @@
 //! The tails that feed a view, and the age that they prove.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::state::State;
+use super::state::{Relation, State};
 use crate::{
     client::Client,
     consistency::Consistency,
-    errors::{Error, ErrorKind, Result},
+    errors::{Effect, Error, ErrorKind, Result},
     position::Position,
     runtime::{self, Moment},
     tailer::TailEvent,
@@ -55,10 +55,17 @@ impl Proof {
 }
 
 impl Shared {
+    pub fn new(state: State, sites: usize) -> Self {
+        Self { state, tails: vec![TailStatus::default(); sites], failure: None }
+    }
+
     pub fn age(&self) -> Option<Duration> {
         self.tails.iter().try_fold(Duration::ZERO, |age, tail| Some(age.max(tail.proof?.age()?)))
     }
 }
+
+/// The view includes records that a restore or a promotion has lost.
+pub(super) struct RecordsLost;
 
 /// Follows one site's log.
 pub(super) struct Follower {
@@ -69,18 +76,40 @@ pub(super) struct Follower {
     pub log: String,
     /// The view writes to this log.
     pub own: bool,
+    /// This cluster has had the log.
+    pub found: bool,
     /// A state of this cluster in which the log exists.
     pub found_at: Option<Position>,
 }
 
 impl Follower {
     /// Runs until the log can't be followed any more.
-    pub async fn run(mut self) -> Result<Infallible> {
+    pub async fn run(mut self) -> Result<RecordsLost> {
         loop {
-            let Err(error) = self.follow().await else { continue };
+            let ended = match self.look_up().await {
+                Ok(Relation::Continues) => self.follow().await,
+                Ok(Relation::LostRecords) => return Ok(RecordsLost),
+                Ok(Relation::Outdated) => Err(Error::of(
+                    ErrorKind::OutOfRange,
+                    "it was restored or promoted, and this cluster has its predecessor",
+                )),
+                Ok(Relation::Unrelated) => {
+                    let why = "it was deleted and created again";
+                    return Err(self.explain(Error::of(ErrorKind::LogRecreated, why)));
+                }
+                Err(error) => Err(error),
+            };
+            let Err(error) = ended else { continue };
+            // The lineage will show whether the log has forked or was replaced.
+            if matches!(error.kind(), ErrorKind::LogRecreated | ErrorKind::BadPosition)
+                && self.found_at.take().is_some()
+            {
+                runtime::sleep(RETRY_PAUSE).await;
+                continue;
+            }
             let result = match error.kind() {
                 // The mirror has not created the log yet, is behind a resumed view, or has no proof.
-                ErrorKind::LogNotFound if !self.own && self.found_at.is_none() => Ok(()),
+                ErrorKind::LogNotFound if !self.own && !self.found => Ok(()),
                 ErrorKind::OutOfRange | ErrorKind::TooStale if !self.own => Ok(()),
                 kind if kind == ErrorKind::Deadline || error.is_retryable() => Err(error),
                 _ => return Err(self.explain(error)),
@@ -95,22 +124,38 @@ impl Follower {
         }
     }
 
-    /// Returns `Ok` if the tail has been stale for too long.
-    async fn follow(&mut self) -> Result<()> {
+    fn consistency(&self) -> Consistency {
         // A stricter level would make a mirror wait for the other site.
         let level = if self.own { Consistency::linearizable() } else { Consistency::eventual() };
-        let known = self.shared.borrow().state.logs.get(&self.site).copied();
-        let mut next_offset = known.map_or(0, |log| log.next_offset);
-        let mut tail = self.client.tail(&self.log).from_offset(next_offset);
-        tail = tail.consistency(self.found_at.iter().cloned().fold(level, Consistency::at_least));
-        tail = tail.header_interval(HEADER_INTERVAL).resume_timeout(Some(self.client.timeout()));
-        if let Some(log) = known {
-            tail = tail.incarnation(log.incarnation);
+        self.found_at.iter().cloned().fold(level, Consistency::at_least)
+    }
+
+    /// Compares the log with the one that the view has followed so far.
+    async fn look_up(&mut self) -> Result<Relation> {
+        let (log, header) = self.client.describe_log(&self.log, &self.consistency()).await?;
+        if !log.copying.is_empty() {
+            // It gets its lineage at the end.
+            let message = format!("log {:?} is being restored", self.log);
+            return Err(Error::broken(Effect::None, message));
         }
+        let mut relation = Relation::Continues;
+        self.shared.send_modify(|shared| relation = shared.state.adopt(&self.site, &log));
+        if relation == Relation::Continues {
+            self.found = true;
+            self.found_at = Some(Position::from_bytes(header.position));
+        }
+        Ok(relation)
+    }
+
+    /// Returns `Ok` if the tail has been stale for too long.
+    async fn follow(&mut self) -> Result<()> {
+        let known = self.shared.borrow().state.logs[&self.site];
+        let mut next_offset = known.next_offset;
+        let mut tail = self.client.tail(&self.log).from_offset(next_offset);
+        tail = tail.consistency(self.consistency()).incarnation(known.incarnation);
+        tail = tail.header_interval(HEADER_INTERVAL).resume_timeout(Some(self.client.timeout()));
         let mut tailer = tail.open().await?;
-        self.found_at = Some(Position::from_bytes(tailer.header().position.clone()));
         self.shared.send_modify(|shared| {
-            shared.state.found(&self.site, tailer.header().incarnation);
             shared.tails[self.index].caught_up.take_if(|result| result.is_err());
         });
         let (mut pending, mut fresh_at) = (None::<Proof>, runtime::now());

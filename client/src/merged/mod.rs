@@ -20,10 +20,12 @@
 //! | `state` | which versions remain, and their saved form; no I/O |
 //! | `seen` | the versions of one key, and writes that replace them |
 //! | `follow` | the tails, and the age that they prove |
+//! | `rebuild` | a new state after a log has lost records |
 //! | `view` | opening, reading and writing |
 
 mod context;
 mod follow;
+mod rebuild;
 mod seen;
 mod state;
 #[cfg(test)]

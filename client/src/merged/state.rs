@@ -3,11 +3,18 @@
 //! Each log is applied in order, but the logs interleave freely, so a write can arrive before a version that it
 //! replaces. Each key therefore remembers the offset below which it is replaced in each log. That offset is a maximum
 //! over all writes, which doesn't depend on their order.
+//!
+//! After a restore or a promotion, a context that names an ancestor of a log counts up to the fork.
+//! Past it, the same offsets belong to other records.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_proto::{
+    lineage::Line,
+    v1::{Ancestor, LogInfo},
+};
 
 use super::{
     context::{CONTEXT_HEADER, Context},
@@ -28,6 +35,32 @@ pub(super) struct State {
     pub logs: BTreeMap<String, Progress>,
     /// The lanes are sorted by site and incarnation.
     keys: BTreeMap<Bytes, Vec<Lane>>,
+    /// By site, for the logs that have forked.
+    lineages: BTreeMap<String, Lineage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Lineage {
+    #[prost(message, repeated, tag = "1")]
+    ancestors: Vec<Ancestor>,
+}
+
+impl Lineage {
+    fn fork_from(&self, incarnation: u64) -> Option<u64> {
+        let ancestor = self.ancestors.iter().find(|ancestor| ancestor.incarnation == incarnation);
+        ancestor.map(|ancestor| ancestor.next_offset)
+    }
+}
+
+/// What a log is to the one that the view has followed under its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Relation {
+    Continues,
+    /// It has not followed the latest fork yet.
+    Outdated,
+    /// The view may include records that it lacks.
+    LostRecords,
+    Unrelated,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -38,7 +71,7 @@ pub(super) struct Progress {
     pub next_offset: u64,
 }
 
-/// One key in one log. Contexts that name an earlier incarnation get a lane of their own, and so replace nothing.
+/// One key in one log. Contexts that name an unrelated incarnation get a lane of their own, and so replace nothing.
 #[derive(Clone, PartialEq, Message)]
 struct Lane {
     #[prost(string, tag = "1")]
@@ -73,6 +106,8 @@ struct Saved {
     logs: BTreeMap<String, Progress>,
     #[prost(message, repeated, tag = "3")]
     keys: Vec<SavedKey>,
+    #[prost(btree_map = "string, message", tag = "4")]
+    lineages: BTreeMap<String, Lineage>,
 }
 
 #[derive(Message)]
@@ -92,14 +127,68 @@ fn lane<'a>(lanes: &'a mut Vec<Lane>, site: &str, incarnation: u64) -> &'a mut L
     &mut lanes[at]
 }
 
+impl Lane {
+    fn replace_below(&mut self, offset: u64) {
+        self.replaced_below = self.replaced_below.max(offset);
+        let replaced = self.versions.partition_point(|v| v.offset < self.replaced_below);
+        self.versions.drain(..replaced);
+    }
+}
+
 impl State {
     pub fn new(name: &str) -> Self {
-        Self { name: name.to_owned(), logs: BTreeMap::new(), keys: BTreeMap::new() }
+        Self {
+            name: name.to_owned(),
+            logs: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            lineages: BTreeMap::new(),
+        }
     }
 
     /// Records that a site's log exists.
     pub fn found(&mut self, site: &str, incarnation: u64) {
         self.logs.entry(site.to_owned()).or_insert(Progress { incarnation, next_offset: 0 });
+    }
+
+    /// Makes `log` the site's log if it continues the known one, and otherwise changes nothing.
+    pub fn adopt(&mut self, site: &str, log: &LogInfo) -> Relation {
+        self.found(site, log.incarnation);
+        let known = self.logs[site];
+        let before = self.lineages.get(site).cloned().unwrap_or_default();
+        let lineage = Lineage { ancestors: log.lineage.clone() };
+        if known.incarnation != log.incarnation {
+            let line = Line { incarnation: known.incarnation, ancestors: &before.ancestors };
+            if line.agrees_until(log.line()).is_none() {
+                return Relation::Unrelated;
+            }
+            if before.ancestors.last().is_some_and(|last| last.fork_number > log.fork_number()) {
+                return Relation::Outdated;
+            }
+            if lineage.fork_from(known.incarnation).is_none_or(|fork| fork < known.next_offset) {
+                return Relation::LostRecords;
+            }
+        }
+        if lineage != before && !lineage.ancestors.is_empty() {
+            self.logs.insert(site.to_owned(), Progress { incarnation: log.incarnation, ..known });
+            self.join_lanes(site, log.incarnation, &lineage);
+            self.lineages.insert(site.to_owned(), lineage);
+        }
+        Relation::Continues
+    }
+
+    /// Moves what is known about the ancestors of a log into its own lanes.
+    fn join_lanes(&mut self, site: &str, incarnation: u64, lineage: &Lineage) {
+        for lanes in self.keys.values_mut() {
+            for ancestor in &lineage.ancestors {
+                let is_its = |l: &Lane| l.site == site && l.incarnation == ancestor.incarnation;
+                let Some(at) = lanes.iter().position(is_its) else { continue };
+                let old = lanes.remove(at);
+                let own = lane(lanes, site, incarnation);
+                // Only the lane of the followed incarnation has versions, so they stay sorted.
+                own.versions.extend(old.versions);
+                own.replace_below(old.replaced_below.min(ancestor.next_offset));
+            }
+        }
     }
 
     /// Applies the next record of a site's log.
@@ -108,6 +197,7 @@ impl State {
         let log = self.logs.get_mut(site).expect("a log is found before its records arrive");
         assert_eq!(offset, log.next_offset, "each log is applied in order and without gaps");
         log.next_offset += 1;
+        let log = *log;
         let Some(key) = &record.key else { return };
         let header = record.headers.iter().find(|(name, _)| name == CONTEXT_HEADER);
         let context = header.and_then(|(_, text)| Context::parse(text)).unwrap_or_default();
@@ -116,10 +206,13 @@ impl State {
         for (other, &(incarnation, last)) in &context.seen {
             // No writer can have seen its own write, or a later one of the same log.
             let limit = if other == site { offset } else { u64::MAX };
-            let lane = lane(lanes, other, incarnation);
-            lane.replaced_below = lane.replaced_below.max(last.saturating_add(1).min(limit));
-            let replaced = lane.versions.partition_point(|v| v.offset < lane.replaced_below);
-            lane.versions.drain(..replaced);
+            let below = last.saturating_add(1).min(limit);
+            match self.lineages.get(other).and_then(|lineage| lineage.fork_from(incarnation)) {
+                Some(fork) => {
+                    lane(lanes, other, self.logs[other].incarnation).replace_below(below.min(fork))
+                }
+                None => lane(lanes, other, incarnation).replace_below(below),
+            }
         }
         let own = lane(lanes, site, log.incarnation);
         if let Some(revised) = context.after {
@@ -165,7 +258,7 @@ impl State {
     pub fn save(self) -> Bytes {
         let keys = self.keys.into_iter().map(|(key, lanes)| SavedKey { key, lanes }).collect();
         let mut bytes = MAGIC.to_vec();
-        let saved = Saved { name: self.name, logs: self.logs, keys };
+        let saved = Saved { name: self.name, logs: self.logs, keys, lineages: self.lineages };
         saved.encode(&mut bytes).expect("a vector grows as needed");
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         bytes.into()
@@ -181,6 +274,6 @@ impl State {
             )
         })?;
         let keys = saved.keys.into_iter().map(|saved| (saved.key, saved.lanes)).collect();
-        Ok(Self { name: saved.name, logs: saved.logs, keys })
+        Ok(Self { name: saved.name, logs: saved.logs, keys, lineages: saved.lineages })
     }
 }

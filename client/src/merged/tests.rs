@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
+use quorate_proto::v1::{Ancestor, LogInfo};
 
 use super::{
     CONTEXT_HEADER, Draft, Seen,
     context::{Context, DraftId},
-    state::State,
+    state::{Relation, State},
 };
 use crate::{ErrorKind, ProducerId, ReadRecord, Record};
 
@@ -220,4 +221,47 @@ fn records_without_a_valid_context_replace_nothing() {
         assert_eq!(values(&state), format!("{expected} third"), "{record:?}");
         assert_eq!(seen(&state, "a").context.to_string(), "v1 eu:1:2");
     }
+}
+
+/// Incarnation 2, which has the records of incarnation 1 below `fork`.
+fn forked_at(fork: u64) -> LogInfo {
+    let lineage = vec![Ancestor { incarnation: 1, next_offset: fork, fork_number: 1 }];
+    LogInfo { incarnation: 2, lineage, ..LogInfo::default() }
+}
+
+#[test]
+fn a_write_replaces_the_versions_before_a_fork_and_none_after_it() {
+    // The write at us has seen offset 5 of eu, which has then lost all but two records.
+    let mut saved = BTreeSet::new();
+    for fork_known_at in 0..=2 {
+        for us_arrives_at in 0..=2 {
+            let mut state = empty();
+            let eu = [write("first", "v1"), write("second", "v1 eu:1:0"), write("new", "v1")];
+            for (step, record) in eu.into_iter().enumerate() {
+                if step == us_arrives_at {
+                    append(&mut state, "us", write("us", "v1 eu:1:5"));
+                }
+                if step == fork_known_at {
+                    assert_eq!(state.adopt("eu", &forked_at(2)), Relation::Continues);
+                }
+                append(&mut state, "eu", record);
+                state = State::resume(&state.save()).unwrap();
+            }
+            assert_eq!(values(&state), "new us");
+            saved.insert(state.save());
+        }
+    }
+    assert_eq!(saved.len(), 1);
+}
+
+#[test]
+fn a_view_continues_only_in_a_log_that_has_all_its_records() {
+    let plain = |incarnation| LogInfo { incarnation, ..LogInfo::default() };
+    let mut state = empty();
+    append(&mut state, "eu", write("x", "v1"));
+    assert_eq!(state.adopt("eu", &plain(9)), Relation::Unrelated);
+    assert_eq!(state.adopt("eu", &forked_at(0)), Relation::LostRecords);
+    assert_eq!(state.adopt("eu", &forked_at(1)), Relation::Continues);
+    assert_eq!(state.adopt("eu", &plain(1)), Relation::Outdated);
+    assert_eq!(values(&state), "x");
 }

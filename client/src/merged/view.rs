@@ -7,7 +7,8 @@ use tokio::sync::watch;
 
 use super::{
     context::{MAX_SITES, is_site_name},
-    follow::{Follower, Shared, TailStatus},
+    follow::Shared,
+    rebuild::Logs,
     seen::{Draft, Seen},
     state::State,
 };
@@ -88,17 +89,16 @@ impl Merged {
                 "the view's sites {sites:?} must include {site:?}"
             )));
         }
-        let tails = vec![TailStatus::default(); sites.len()];
-        let (sender, shared) = watch::channel(Shared { state, tails, failure: None });
-        let followers = sites.into_iter().enumerate().map(|(index, site)| {
-            let (log, own) = (format!("{site}/{name}"), own_site.as_ref() == Some(&site));
-            let (client, shared) = (client.detached(), sender.clone());
-            Follower { client, shared, index, site, log, own, found_at: None }.run()
-        });
-        let following = futures::future::try_join_all(followers);
+        let (sender, shared) = watch::channel(Shared::new(state, sites.len()));
+        let logs = Logs {
+            client: client.detached(),
+            name: name.clone(),
+            sites: sites.into_iter().collect(),
+            own_site: own_site.clone(),
+        };
         runtime::spawn(async move {
             tokio::select! {
-                ended = following => sender.send_modify(|shared| shared.failure = ended.err()),
+                error = logs.run(&sender) => sender.send_modify(|shared| shared.failure = Some(error)),
                 () = sender.closed() => {}
             }
         });
@@ -111,6 +111,7 @@ impl Merged {
 ///
 /// Reads never wait, and writes need only the local site. The view rides out outages, but it stops permanently if one of
 /// its logs is deleted, created again, or trimmed past what it has read. All calls then return that error.
+/// It follows a log across a promotion. If that has lost records, the view reads all logs again.
 #[derive(Clone)]
 pub struct View {
     client: Client,

@@ -11,12 +11,14 @@ use futures::future::BoxFuture;
 use super::{
     Shared,
     error::{OutboxError, Result},
-    format::{Frame, Manifest, Mark},
+    format::{Frame, Manifest, Mark, seal},
+    origin::{self, Origin},
+    refusal::{self, Refusal},
     store::Store,
 };
 use crate::{
     Acknowledgement, AppendOptions, AppendPart, Appended, Backoff, ClaimOptions, Claimed, Client,
-    Consistency, CursorMode, CursorPlace, Effect, Error, ErrorKind, ProducerId, runtime,
+    Consistency, CursorMode, CursorPlace, Effect, Error, ErrorKind, LogInfo, ProducerId, runtime,
 };
 
 /// Staged batches are joined up to this size.
@@ -30,8 +32,10 @@ pub struct Deliverer {
     shared: Arc<Shared>,
     claim: ClaimOptions,
     producer: (ProducerId, u64),
-    /// 0 once the log was full: a single batch may fit where several never do.
-    append_bytes: u64,
+    /// Batches before this record are not joined, because the log has refused them together.
+    singly_until: u64,
+    /// The log has refused the single batch after this mark.
+    refused: Option<(Mark, Error)>,
     backoff: Backoff,
     recover: bool,
 }
@@ -62,7 +66,8 @@ impl Deliverer {
             shared,
             claim: new_claim(),
             producer,
-            append_bytes: APPEND_BYTES,
+            singly_until: 0,
+            refused: None,
             backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
             recover,
         }
@@ -81,6 +86,7 @@ impl Deliverer {
                 .wait_for(|status| !status.verified || status.delivered < status.staged)
                 .await;
             match self.step().await {
+                Ok(()) if self.refused.is_some() => {}
                 Ok(()) => {
                     self.backoff.reset();
                     self.shared.status.send_modify(|status| status.waiting = None);
@@ -122,10 +128,20 @@ impl Deliverer {
                 .into());
             };
             let (client, log) = self.target();
-            let is_empty = claimed.state.is_empty()
-                && client.describe_log(log, &Consistency::linearizable()).await?.0.next_offset == 0;
-            let (state, recover) = (claimed.state.clone(), self.recover);
+            let without_cursor = match claimed.state.is_empty() {
+                true => Some(self.describe(incarnation).await?),
+                false => None,
+            };
+            let info = without_cursor.clone();
+            let mut state = claimed.state.clone();
+            let recover = self.recover;
             let found = self.shared.disk(move |open| {
+                if let Some(info) = &info
+                    && let Some(origin) = open.store.origin()?
+                {
+                    state = origin.state_in(info, &open.store.manifest).unwrap_or_default();
+                }
+                let is_empty = info.is_some_and(|info| info.next_offset == 0);
                 locate(&mut open.store, &state, (incarnation, is_empty), recover)
             });
             // Recovery has given the outbox another cursor.
@@ -138,22 +154,58 @@ impl Deliverer {
                 state: Some(from.to_state()),
                 ..Acknowledgement::default()
             };
-            if claimed.state.is_empty() {
+            if let Some(info) = &without_cursor {
                 // From here on, a cursor without a state is one that was deleted.
                 client.acknowledge(&acknowledgement).await?;
+                let origin = seal(&Origin::new(id, info, from));
+                self.shared.disk(move |open| open.store.replace(origin::FILE, &origin)).await?;
             }
             self.recover = false;
-            let max_bytes = self.append_bytes;
-            let next = self.shared.disk(move |open| {
-                open.confirm(from, incarnation, None)?;
-                open.store.undelivered(max_bytes)
-            });
-            let next = next.await?;
+            self.shared.disk(move |open| open.confirm(from, incarnation, None)).await?;
             self.shared.status.send_modify(|status| status.verified = true);
-            let Some(frame) = next else { return Ok(()) };
-            (acknowledgement.state, acknowledgement.release) = (Some(frame.after.to_state()), true);
+            // Only the new claim proves that no attempt to append the batch has taken effect, or will.
+            if let Some((_, error)) = self.refused.take().filter(|(before, _)| *before == from) {
+                self.set_aside(error, incarnation).await?;
+            }
+            let max_bytes = if from.records < self.singly_until { 0 } else { APPEND_BYTES };
+            let next = self.shared.disk(move |open| {
+                let frame = open.store.undelivered(max_bytes)?;
+                frame.map(|frame| open.store.aside.remove_from(frame)).transpose()
+            });
+            let Some(frame) = next.await? else { return Ok(()) };
+            acknowledgement.state = Some(frame.after.to_state());
+            acknowledgement.release = true;
+            if frame.batch.record_count() == 0 {
+                self.claim = new_claim();
+                self.target().0.acknowledge(&acknowledgement).await?;
+                let after = frame.after;
+                return self.shared.disk(move |open| open.confirm(after, incarnation, None)).await;
+            }
             self.send(frame, &[acknowledgement]).await
         })
+    }
+
+    /// The log in which the cursor was claimed.
+    async fn describe(&self, incarnation: u64) -> Result<LogInfo, Error> {
+        let (client, log) = self.target();
+        let (info, _) = client.describe_log(log, &Consistency::linearizable()).await?;
+        if info.incarnation != incarnation {
+            return Err(Error::of(ErrorKind::LogRecreated, format!("log {log} was just replaced")));
+        }
+        Ok(info)
+    }
+
+    /// Sets aside the records that have caused `error`, or else returns it.
+    async fn set_aside(&self, error: Error, incarnation: u64) -> Result<()> {
+        let log = self.describe(incarnation).await?;
+        let settings = &self.shared.settings;
+        let refusal =
+            Refusal { error, log, split: settings.split_batches, skip: settings.skip_refused };
+        let done = self.shared.disk(move |open| match open.store.set_aside(&refusal)? {
+            true => Ok(()),
+            false => Err(refusal.error.into()),
+        });
+        done.await
     }
 
     async fn take_claim(&self, cursor: &str) -> Result<Claimed, Error> {
@@ -191,11 +243,16 @@ impl Deliverer {
                     self.wait(error).await;
                 }
                 Err(error) => {
-                    if error.kind() == ErrorKind::LogFull {
-                        self.append_bytes = 0;
-                    }
                     self.end_producer();
-                    return Err(error.into());
+                    if !refusal::is_about_records(&error) {
+                        return Err(error.into());
+                    }
+                    if frame.before.records < self.singly_until {
+                        self.refused = Some((frame.before, error));
+                    } else {
+                        self.singly_until = frame.after.records;
+                    }
+                    return Ok(());
                 }
             }
         };

@@ -55,6 +55,15 @@ pub enum OutboxError {
         /// Their numbers, as in [`Staged::records`](crate::Staged::records).
         records: Range<u64>,
     },
+    /// The log has refused records, and delivery continues without them. See
+    /// [`OutboxFolder::set_aside`](crate::OutboxFolder::set_aside).
+    #[error("the outbox has set aside {records} of the records, which the log refuses: {reason}")]
+    SetAside {
+        /// How many.
+        records: u64,
+        /// Why the latest one was refused.
+        reason: String,
+    },
     /// The outbox was closed. Staged records are delivered when it is opened again.
     #[error("the outbox was closed")]
     Closed,

@@ -7,9 +7,13 @@
 //! frame    = mark before | mark after | length u32 | CRC32C of the batch u32 | CRC32C so far u32 | batch | 0xff
 //! state    = version u8 | mark
 //! mark     = records u64 | tag u64
+//! sealed   = Protobuf message | CRC32C u32
 //! ```
+//!
+//! The files of `aside` and `origin` are sealed. They are optional, and release 0.8.0 ignores them.
 
 use bytes::{Buf, BufMut, Bytes};
+use prost::Message;
 
 use crate::batch::Batch;
 
@@ -97,6 +101,16 @@ impl Manifest {
 fn checked(bytes: &[u8]) -> Option<&[u8]> {
     let (content, crc) = bytes.split_last_chunk()?;
     (crc32c::crc32c(content) == u32::from_be_bytes(*crc)).then_some(content)
+}
+
+pub fn seal(message: &impl Message) -> Vec<u8> {
+    let mut out = message.encode_to_vec();
+    out.put_u32(crc32c::crc32c(&out));
+    out
+}
+
+pub fn unseal<M: Message + Default>(bytes: &[u8]) -> Option<M> {
+    M::decode(checked(bytes)?).ok()
 }
 
 /// A staged batch.

@@ -1,27 +1,41 @@
 //! The outbox: records are staged in a local folder, and delivered whenever the cluster can be reached.
 //!
-//! `format` and `store` are the folder. `deliver` moves its batches into the log.
+//! `format`, `files` and `store` are the folder, and `folder` reads it from outside. `deliver` moves
+//! its batches into the log. `refusal` finds the records that the log won't take, and `aside` keeps
+//! them. `origin` replaces a cursor that a promotion or a restore has lost.
 
+mod aside;
 mod deliver;
 mod error;
+mod files;
+mod folder;
 mod format;
+mod origin;
+mod refusal;
 mod store;
 
 use std::{
     collections::VecDeque,
     ops::Range,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use tokio::sync::{oneshot, watch};
 
-pub use self::error::OutboxError;
 use self::{
     deliver::Deliverer,
     error::Result,
     format::{Manifest, Mark},
     store::Store,
+};
+pub use self::{
+    error::OutboxError,
+    folder::{OutboxFolder, SetAside},
 };
 use crate::{Appended, Client, Error, IntoBatch, runtime};
 
@@ -36,6 +50,8 @@ pub struct OutboxBuilder {
     keep_delivered: u64,
     writer_epoch: Option<u64>,
     recover: bool,
+    split_batches: bool,
+    skip_refused: bool,
     simulated: bool,
     #[cfg(feature = "planted")]
     planted: Option<String>,
@@ -52,6 +68,8 @@ impl Client {
             keep_delivered: 1 << 20,
             writer_epoch: None,
             recover: false,
+            split_batches: false,
+            skip_refused: false,
             simulated: false,
             #[cfg(feature = "planted")]
             planted: None,
@@ -83,6 +101,18 @@ impl OutboxBuilder {
         Self { recover, ..self }
     }
 
+    /// Sets aside only the records that the log can never accept, and delivers the rest of their
+    /// batch. By default, the records of one [`Outbox::stage`] are delivered or set aside together.
+    pub fn split_batches(self, split_batches: bool) -> Self {
+        Self { split_batches, ..self }
+    }
+
+    /// Also sets aside batches that the log might accept later: those that exceed the limits of a
+    /// full log or table, or a storage quota, or that need a newer release.
+    pub fn skip_refused(self, skip_refused: bool) -> Self {
+        Self { skip_refused, ..self }
+    }
+
     /// Locks and checks the folder, cuts off a batch that a crash has left incomplete, and starts delivering in the
     /// background. It needs no network.
     ///
@@ -96,11 +126,12 @@ impl OutboxBuilder {
             ..OutboxStatus::default()
         };
         status.update(&store);
+        let reported = AtomicU64::new(status.set_aside);
         let open =
             Mutex::new(Some(Open { store, keep: self.keep_delivered, waiters: VecDeque::new() }));
         let shared = Arc::new(Shared { settings: self, open, status: watch::Sender::new(status) });
         let (task, running) = watch::channel(());
-        let outbox = Outbox { shared: shared.clone(), task };
+        let outbox = Outbox { shared: shared.clone(), task, reported };
         runtime::spawn(async move {
             let mut deliverer = Deliverer::new(shared.clone());
             tokio::select! {
@@ -150,8 +181,10 @@ impl OutboxBuilder {
 pub struct OutboxStatus {
     /// The number of records that were staged, including delivered ones.
     pub staged: u64,
-    /// How many of them are known to be in the log.
+    /// How many of them are known to be in the log, or were set aside.
     pub delivered: u64,
+    /// The number of refused records in the folder; see [`OutboxFolder::set_aside`].
+    pub set_aside: u64,
     /// The size of the batches in the folder.
     pub bytes: u64,
     /// The size of the incomplete batch that was cut off when the folder was opened.
@@ -162,12 +195,15 @@ pub struct OutboxStatus {
     pub stopped: Option<OutboxError>,
     /// Whether `delivered` was compared with the log, which may have lost records.
     verified: bool,
+    last_refusal: String,
 }
 
 impl OutboxStatus {
     fn update(&mut self, store: &Store) {
         (self.staged, self.delivered) = (store.end.records, store.manifest.delivered.records);
         (self.bytes, self.repaired_bytes) = (store.bytes(), store.repaired_bytes);
+        self.set_aside = store.aside.records;
+        self.last_refusal.clone_from(&store.aside.last_reason);
     }
 }
 
@@ -191,6 +227,8 @@ pub struct Outbox {
     shared: Arc<Shared>,
     /// The delivering task holds the receiver.
     task: watch::Sender<()>,
+    /// [`OutboxStatus::set_aside`] at the last flush.
+    reported: AtomicU64,
 }
 
 impl Outbox {
@@ -214,14 +252,27 @@ impl Outbox {
     /// Waits, without a time limit, until the log has everything that was staged before, also by earlier runs.
     ///
     /// # Errors
-    /// Delivery has stopped; see [`OutboxStatus::stopped`].
+    /// Delivery has stopped; see [`OutboxStatus::stopped`]. [`OutboxError::SetAside`] if the log has
+    /// everything except for records that were set aside since the last flush.
     pub async fn flush(&self) -> Result<()> {
         let mut status = self.shared.status.subscribe();
         let staged = status.borrow().staged;
         let is_done = |status: &OutboxStatus| status.verified && status.delivered >= staged;
         let status = status.wait_for(|status| is_done(status) || status.stopped.is_some()).await;
         let status = status.map_err(|_| OutboxError::Closed)?;
-        status.stopped.clone().filter(|_| !is_done(&status)).map_or(Ok(()), Err)
+        status.stopped.clone().filter(|_| !is_done(&status)).map_or(Ok(()), Err)?;
+        let reported = self.reported.fetch_max(status.set_aside, Ordering::Relaxed);
+        match status.set_aside.saturating_sub(reported) {
+            0 => Ok(()),
+            records => Err(OutboxError::SetAside { records, reason: status.last_refusal.clone() }),
+        }
+    }
+
+    /// Returns how long ago a transfer advanced on a slow line, where one append can take minutes.
+    #[must_use]
+    pub fn since_progress(&self) -> Option<Duration> {
+        let OutboxBuilder { client, log, .. } = &self.shared.settings;
+        client.shared.transport.since_progress(&client.writer(log))
     }
 
     /// Returns how much is staged and delivered, and what delivery is waiting for.
@@ -248,11 +299,13 @@ impl Drop for Outbox {
     }
 }
 
+type Delivery = Result<Option<Appended>>;
+
 /// Records that are on the local disk; from [`Outbox::stage`]. Dropping it does not affect their delivery.
 #[derive(Debug)]
 pub struct Staged {
     records: Range<u64>,
-    answer: oneshot::Receiver<Option<Appended>>,
+    answer: oneshot::Receiver<Delivery>,
     status: watch::Receiver<OutboxStatus>,
 }
 
@@ -268,10 +321,11 @@ impl Staged {
     ///
     /// # Errors
     /// Delivery has stopped; see [`OutboxStatus::stopped`]. The records stay staged.
+    /// [`OutboxError::SetAside`] if the log has refused them.
     pub async fn delivered(self) -> Result<Option<Appended>> {
         tokio::select! {
             biased;
-            Ok(appended) = self.answer => Ok(appended),
+            Ok(delivery) = self.answer => delivery,
             error = stopped(self.status) => Err(error),
         }
     }
@@ -329,7 +383,7 @@ impl Shared {
 struct Open {
     store: Store,
     keep: u64,
-    waiters: VecDeque<(Range<u64>, oneshot::Sender<Option<Appended>>)>,
+    waiters: VecDeque<(Range<u64>, oneshot::Sender<Delivery>)>,
 }
 
 impl Open {
@@ -344,12 +398,20 @@ impl Open {
         self.store.save(Manifest { delivered, incarnation: Some(incarnation), ..manifest })?;
         let done = self.waiters.partition_point(|(records, _)| records.end <= delivered.records);
         for (records, waiter) in self.waiters.drain(..done) {
+            let aside = &self.store.aside;
+            let delivery = match aside.count(records.clone()) {
+                0 => Ok(append.as_ref().map(|(first, appended)| {
+                    let earlier = records.start - first - aside.count(*first..records.start);
+                    let first_offset = appended.first_offset + earlier;
+                    let next_offset = first_offset + (records.end - records.start);
+                    Appended { first_offset, next_offset, ..appended.clone() }
+                })),
+                records => {
+                    Err(OutboxError::SetAside { records, reason: aside.last_reason.clone() })
+                }
+            };
             // Nobody has to wait.
-            let _ = waiter.send(append.as_ref().map(|(first, appended)| Appended {
-                first_offset: appended.first_offset + (records.start - first),
-                next_offset: appended.first_offset + (records.end - first),
-                ..appended.clone()
-            }));
+            let _ = waiter.send(delivery);
         }
         self.store.reclaim(self.keep)
     }

@@ -12,12 +12,15 @@ use bytes::Bytes;
 
 use super::{
     OutboxBuilder,
+    aside::{Aside, AsideFile},
     error::{OutboxError, Result},
-    format::{Frame, Manifest, Mark, VERSION},
+    files::{Lock, MANIFEST, SEGMENT_SUFFIX, UNFINISHED, cut_zeros, numbered, read_manifest},
+    format::{Frame, Manifest, Mark, seal, unseal},
+    origin::{self, Origin},
+    refusal::Refusal,
 };
 use crate::batch::{Batch, MAX_BATCH_RECORDS};
 
-const MANIFEST: &str = "manifest";
 /// A segment ends with the batch that reaches this size, or an eighth of the limit.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
@@ -30,8 +33,8 @@ struct Start {
 
 pub struct Store {
     settings: OutboxBuilder,
-    /// Holds the lock.
-    folder: File,
+    lock: Lock,
+    pub aside: Aside,
     pub manifest: Manifest,
     segments: VecDeque<Start>,
     /// The mark before each frame, and its first byte.
@@ -43,16 +46,6 @@ pub struct Store {
     failed: Option<OutboxError>,
 }
 
-#[cfg(unix)]
-fn lock(folder: &File) -> io::Result<()> {
-    Ok(rustix::fs::flock(folder, rustix::fs::FlockOperation::NonBlockingLockExclusive)?)
-}
-
-#[cfg(not(unix))]
-fn lock(_: &File) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
 fn damaged(file: PathBuf, at: u64, why: &'static str) -> OutboxError {
     OutboxError::Damaged { file, at, why }
 }
@@ -62,11 +55,7 @@ impl Store {
         let dir = std::path::absolute(&settings.dir)?;
         let created = dir.ancestors().take_while(|dir| !dir.exists()).count();
         fs::create_dir_all(&dir)?;
-        let folder = File::open(&dir)?;
-        lock(&folder).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => OutboxError::Locked,
-            _ => error.into(),
-        })?;
+        let lock = Lock::take(&dir)?;
         settings.dir.clone_from(&dir);
         let mut this = Self {
             manifest: Manifest {
@@ -75,7 +64,8 @@ impl Store {
                 ..Manifest::default()
             },
             settings,
-            folder,
+            lock,
+            aside: Aside::default(),
             segments: VecDeque::new(),
             frames: VecDeque::new(),
             end: Mark::default(),
@@ -83,14 +73,7 @@ impl Store {
             repaired_bytes: 0,
             failed: None,
         };
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&dir)? {
-            let name = entry?.file_name();
-            names.extend(
-                name.to_str().and_then(|name| name.strip_suffix(".batches")?.parse::<u64>().ok()),
-            );
-        }
-        names.sort_unstable();
+        let names = numbered(&dir, SEGMENT_SUFFIX)?;
         if dir.join(MANIFEST).try_exists()? {
             this.load(&names)?;
         } else if names.is_empty() || (names == [0] && fs::metadata(this.path(0))?.len() == 0) {
@@ -105,13 +88,8 @@ impl Store {
     }
 
     fn load(&mut self, names: &[u64]) -> Result<()> {
-        let path = self.settings.dir.join(MANIFEST);
-        self.manifest = Manifest::decode(&fs::read(&path)?).map_err(|version| match version {
-            Some(version) => OutboxError::Unusable(format!(
-                "the outbox has format {version}, and this release reads format {VERSION}; use a newer one"
-            )),
-            None => damaged(path, 0, "it has the wrong checksum"),
-        })?;
+        self.manifest = read_manifest(&self.settings.dir)?;
+        AsideFile::read_all(&self.settings.dir)?.iter().for_each(|file| self.aside.add(file));
         if self.manifest.log != self.settings.log && !self.settings.recover {
             let (its, asked) = (&self.manifest.log, &self.settings.log);
             let why = format!(
@@ -135,7 +113,7 @@ impl Store {
         self.repaired_bytes = file.metadata()?.len() - length;
         file.set_len(length)?;
         self.sync(&file)?;
-        self.sync(&self.folder.try_clone()?)?;
+        self.sync(&self.lock.folder.try_clone()?)?;
         self.save(Manifest {
             newest: last,
             log: self.settings.log.clone(),
@@ -148,8 +126,7 @@ impl Store {
         let path = self.path(name);
         let mut rest = Bytes::from(fs::read(&path)?);
         if is_last {
-            // After a power failure, a file may have grown without its data.
-            rest.truncate(rest.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1));
+            cut_zeros(&mut rest);
         }
         if name != self.end.records && (rest.is_empty() || !self.frames.is_empty()) {
             return Err(damaged(path, 0, "the batches before it are missing"));
@@ -176,7 +153,7 @@ impl Store {
     }
 
     fn path(&self, records: u64) -> PathBuf {
-        self.settings.dir.join(format!("{records:020}.batches"))
+        self.settings.dir.join(format!("{records:020}{SEGMENT_SUFFIX}"))
     }
 
     fn sync(&mut self, file: &File) -> Result<()> {
@@ -218,20 +195,48 @@ impl Store {
         if manifest == self.manifest && !self.segments.is_empty() {
             return Ok(());
         }
-        let new = self.settings.dir.join("manifest.new");
-        let mut file = File::create(&new)?;
-        file.write_all(&manifest.encode())?;
-        self.sync(&file)?;
-        fs::rename(new, self.settings.dir.join(MANIFEST))?;
-        self.sync(&self.folder.try_clone()?)?;
+        self.replace(MANIFEST, &manifest.encode())?;
         self.manifest = manifest;
         Ok(())
+    }
+
+    /// Writes a whole file atomically and durably.
+    pub fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<()> {
+        let new = self.settings.dir.join(UNFINISHED);
+        let mut file = File::create(&new)?;
+        file.write_all(bytes)?;
+        self.sync(&file)?;
+        fs::rename(new, self.settings.dir.join(name))?;
+        self.sync(&self.lock.folder.try_clone()?)
+    }
+
+    /// `None` if the file is missing or damaged. The outbox then does without its proof.
+    pub fn origin(&self) -> Result<Option<Origin>> {
+        match fs::read(self.settings.dir.join(origin::FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => Ok(unseal(&read?)),
+        }
+    }
+
+    /// Sets aside the records of the next batch that caused `refusal`. False if there are none.
+    pub fn set_aside(&mut self, refusal: &Refusal) -> Result<bool> {
+        let Some(frame) = self.undelivered(0)? else { return Ok(false) };
+        let file = AsideFile { records: refusal.culprits(&self.aside.others(&frame)?) };
+        if file.records.is_empty() {
+            return Ok(false);
+        }
+        self.replace(&file.name(), &seal(&file))?;
+        self.aside.add(&file);
+        let records = file.records.len();
+        let reason = &self.aside.last_reason;
+        tracing::warn!(log = self.manifest.log, records, %reason, "an outbox has set records aside");
+        Ok(true)
     }
 
     fn begin_segment(&mut self) -> Result<()> {
         let records = self.end.records;
         let begun = File::create(self.path(records)).map_err(OutboxError::from).and_then(|_| {
-            self.sync(&self.folder.try_clone()?)?;
+            self.sync(&self.lock.folder.try_clone()?)?;
             self.save(Manifest { newest: records, ..self.manifest.clone() })
         });
         // Also after a failure: if the file exists, its predecessor must not grow.
@@ -248,10 +253,10 @@ impl Store {
         let frame = Frame { before: self.end, after: Mark { records, tag: rand::random() }, batch };
         let (encoded, limit) = (frame.encode(), self.settings.max_bytes);
         let bytes = encoded.len() as u64;
-        if self.bytes() + bytes > limit {
+        if self.bytes() + self.aside.bytes + bytes > limit {
             self.reclaim(0)?;
         }
-        if self.bytes() + bytes > limit {
+        if self.bytes() + self.aside.bytes + bytes > limit {
             return Err(OutboxError::Full { bytes, limit });
         }
         if self.end_byte - self.newest().byte > SEGMENT_BYTES.min(limit / 8) {
@@ -306,17 +311,9 @@ impl Store {
             self.segments.pop_front();
             self.frames.drain(..self.frames.partition_point(|(_, byte)| *byte < next.byte));
             // One at a time, so that a power failure leaves no gap.
-            self.sync(&self.folder.try_clone()?)?;
+            self.sync(&self.lock.folder.try_clone()?)?;
         }
         Ok(())
-    }
-}
-
-#[cfg(unix)]
-impl Drop for Store {
-    /// Closing is not enough while a forked child has a copy of the descriptor.
-    fn drop(&mut self) {
-        let _ = rustix::fs::flock(&self.folder, rustix::fs::FlockOperation::Unlock);
     }
 }
 

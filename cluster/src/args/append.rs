@@ -84,7 +84,9 @@ offset in --topic-offsets on, or else from 0.
 
 Offline. With --outbox, the input is first synced to a local folder, and then delivered exactly \
 once and in order, after whatever earlier runs have left there. If nothing is delivered for \
---timeout, the exit code is 5: the records are staged, but not acknowledged. Without input, or with \
+--timeout, the exit code is 5: the records are staged, but not acknowledged. It waits for an \
+unreachable cluster only if you give --timeout. Records that the log can never accept are set aside: \
+see quorate outbox. Several commands can use one folder at the same time. Without input, or with \
 a terminal as stdin, it only delivers. Staging can't be resumed: if it is interrupted, the batches \
 staged so far will be delivered, and the same file would be staged again from its first line.";
 
@@ -150,6 +152,10 @@ pub struct AppendArgs {
     /// records may be appended a second time
     #[arg(long, requires = "outbox")]
     pub outbox_recover: bool,
+    /// Also set aside staged records that the log might accept later, such as those that a full
+    /// table refuses
+    #[arg(long, requires = "outbox")]
+    pub outbox_skip: bool,
 }
 
 /// How a file becomes records.

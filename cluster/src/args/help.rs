@@ -9,7 +9,7 @@ use super::Command;
 
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Get started", &["dev", "status"]),
-    ("Logs and topics", &["log", "topic", "append", "read", "tail", "fence"]),
+    ("Logs and topics", &["log", "topic", "append", "read", "tail", "fence", "outbox"]),
     ("Tables", &["put", "get", "delete-key", "scan"]),
     ("Workers and locks", &["consume", "cursor", "redrive", "lock"]),
     ("HTTP and Kafka", &["gateway"]),

@@ -17,6 +17,7 @@ mod lock;
 mod log;
 mod member;
 mod operate;
+mod outbox;
 mod place;
 mod placement;
 mod read;
@@ -53,6 +54,7 @@ pub use self::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,
     },
     operate::{FenceArgs, StatusArgs, VerifyArgs},
+    outbox::{OutboxArgs, OutboxCommand},
     place::Place,
     placement::{PlacementArgs, PlacementCommand},
     read::{ReadArgs, Start, TailArgs},
@@ -126,6 +128,8 @@ pub enum Command {
     Topic(TopicArgs),
     /// Append records to a log: each line of a file or of stdin
     Append(AppendArgs),
+    /// Inspect and repair the folder of append --outbox
+    Outbox(OutboxArgs),
     /// Print the records of a log
     Read(ReadArgs),
     /// Print new records of a log as they arrive

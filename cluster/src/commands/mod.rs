@@ -14,6 +14,7 @@ pub mod lock;
 mod logs;
 pub mod member;
 mod nodes;
+mod outbox;
 mod place;
 pub mod placement;
 pub mod read;
@@ -39,7 +40,7 @@ use quorate_kit::{
 use crate::args::{Cli, Command, ConfigCommand, TopicArgs, TopicCommand};
 
 /// The subcommands that are printed without the options of a cluster.
-const WITHOUT_CLUSTER: [&str; 9] = [
+const WITHOUT_CLUSTER: [&str; 10] = [
     "archive accept-gap",
     "archive status",
     "archive verify",
@@ -49,6 +50,7 @@ const WITHOUT_CLUSTER: [&str; 9] = [
     "config",
     "dev",
     "manual",
+    "outbox",
 ];
 
 /// Runs the command.
@@ -70,6 +72,7 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         Command::Archive(args) if !args.uses_cluster() => {
             return online(Command::Archive(args), (cli.global, None), output);
         }
+        command @ Command::Outbox(_) => return online(command, (cli.global, None), output),
         command => {
             // Most benchmarks start their own clusters.
             if !matches!(command, Command::Bench(_)) {
@@ -204,6 +207,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Log(args) => logs::run(&args.command, global, output).await?,
         Command::Topic(args) => topic::run(&args.command, global, output).await?,
         Command::Append(args) => append::run(&args, global, output).await?,
+        Command::Outbox(args) => return outbox::run(&args.command, global, output).await,
         Command::Read(args) => read::read(&args, global, output).await?,
         Command::Tail(args) => read::tail(&args, global, output).await?,
         Command::Put(args) => table::change::put(&args, global, output).await?,

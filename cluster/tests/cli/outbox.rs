@@ -2,7 +2,7 @@
 
 use std::{fs, io::Write as _, path::Path, process::Stdio, time::Duration};
 
-use quorate_client::{Client, OutboxError};
+use quorate_client::{Client, OutboxError, Record};
 
 use crate::{
     cluster::{Cluster, Guard, TIMEOUT, text},
@@ -134,6 +134,93 @@ fn an_outbox_follows_a_switch_and_makes_up_for_a_promotion() {
     eu.ok(&["mirror", "promote", "dr", "--force"]);
     assert_ends(stage(&eu, &dir, &[], &lines(5..6)), 0, "staged 1 record");
     assert_eq!(eu.ok(&["read", "l"]), lines(0..6));
+}
+
+#[test]
+fn an_outbox_makes_up_for_a_promotion_that_has_lost_its_cursor() {
+    let (eu, us) = Site::pair();
+    prepare(&eu);
+    assert!(eu.quorate_with(&["append", "l"], lines(0..1).as_bytes()).status.success());
+    let link = us.mirror("dr", &eu, "l");
+    us.wait("the copy", |c| text(&c.quorate_with(&["read", "l"], b"").stdout) == lines(0..1));
+    link.cut();
+    let dir = eu.path("outbox");
+    assert_ends(stage(&eu, &dir, &[], &lines(1..3)), 0, "delivered 2 records");
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    assert_ends(stage(&us, &dir, &[], &lines(3..4)), 0, "staged 1 record");
+    assert_eq!(us.ok(&["read", "l"]), lines(0..4));
+}
+
+#[test]
+fn refused_records_are_set_aside_and_the_others_arrive_once() {
+    let cluster = Cluster::of(1);
+    prepare(&cluster);
+    cluster.ok(&["log", "delete", "l", "--yes"]);
+    cluster.ok(&["log", "create", "l", "--table"]);
+    let dir = cluster.path("outbox");
+    let folder = dir.to_str().unwrap();
+    let keyed = ["--key-separator", "="];
+    assert_ends(stage(&cluster, &dir, &keyed, "a=1\nno key\nb=2\n"), 3, "set aside 1 record");
+    assert_ends(stage(&cluster, &dir, &keyed, "c=3\n"), 0, "has 1 record set aside");
+    block_on(async {
+        let outbox = client_of(&cluster).outbox(&dir, "l").open().await.unwrap();
+        let together = [Record::new("good").with_key("d"), Record::new("bad")];
+        let refused = outbox.stage(together).await.unwrap();
+        let later = outbox.stage([Record::new("4").with_key("e")]).await.unwrap();
+        assert!(matches!(refused.delivered().await, Err(OutboxError::SetAside { records: 2, .. })));
+        assert_eq!(later.delivered().await.unwrap().unwrap().first_offset, 3);
+        assert!(matches!(outbox.flush().await, Err(OutboxError::SetAside { records: 2, .. })));
+        outbox.flush().await.unwrap();
+        let status = cluster.quorate_with(&["outbox", "status", folder], b"");
+        assert_ends(
+            (status.status.code().unwrap(), text(&status.stdout)),
+            1,
+            "3 records set aside",
+        );
+        outbox.close().await;
+    });
+    let exported = cluster.ok(&["outbox", "export", folder]);
+    cluster.quorate_with(&["append", "rest", "--create", "--format", "json"], exported.as_bytes());
+    assert_eq!(cluster.ok(&["read", "rest"]), "no key\ngood\nbad\n");
+    assert_eq!(cluster.json(&["outbox", "discard", folder, "--through", "4"])["discarded"], 2);
+    assert_eq!(cluster.ok(&["outbox", "export", folder]).lines().count(), 1);
+    assert_ends(stage(&cluster, &dir, &[], ""), 0, "delivered 0 records");
+    assert_eq!(cluster.ok(&["read", "l"]), "1\n2\n3\n4\n");
+}
+
+#[test]
+fn a_mistyped_log_is_corrected_offline() {
+    let mut cluster = Cluster::of(1);
+    prepare(&cluster);
+    cluster.kill_node(1);
+    let dir = cluster.path("outbox");
+    let folder = dir.to_str().unwrap();
+    let typo = cluster.quorate_with(&["append", "typo", "--outbox", folder], b"line 0\n");
+    assert_eq!(typo.status.code(), Some(5));
+    assert_ends(stage(&cluster, &dir, &[], &lines(1..2)), 1, "quorate outbox redirect");
+    assert!(cluster.ok(&["outbox", "export", folder, "--waiting"]).contains("line 0"));
+    cluster.ok(&["outbox", "redirect", folder, "l"]);
+    cluster.start_node(1);
+    assert_ends(stage(&cluster, &dir, &["--timeout", "60s"], &lines(1..2)), 0, "staged 1");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..2));
+}
+
+#[test]
+fn commands_share_a_folder_with_one_that_keeps_running() {
+    let cluster = Cluster::of(1);
+    prepare(&cluster);
+    let dir = cluster.path("outbox");
+    let mut command = cluster.command(&["append", "l", "--outbox", dir.to_str().unwrap()]);
+    let mut run = Guard(command.stdin(Stdio::piped()).spawn().unwrap());
+    let mut input = run.0.stdin.take().unwrap();
+    for number in [0, 2] {
+        input.write_all(lines(number..number + 1).as_bytes()).unwrap();
+        cluster.wait("the pipe's line", |c| c.next_offset("l") == number + 1);
+        assert_ends(stage(&cluster, &dir, &[], &lines(number + 1..number + 2)), 0, "staged 1");
+    }
+    drop(input);
+    assert!(run.0.wait().unwrap().success());
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..4));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::{
 
 use quorate_tls::{
     coalesce::Coalesced,
-    line::{Keepalive, Line},
+    line::{Keepalive, Line, Progress},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
@@ -102,6 +102,8 @@ pub struct ClientInfo {
     pub backlog: Backlog,
     /// Who is at the other end.
     pub peer: Peer,
+    /// When a slow transfer last advanced.
+    pub progress: Progress,
 }
 
 impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
@@ -110,6 +112,7 @@ impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
     fn connect_info(&self) -> ClientInfo {
         ClientInfo {
             backlog: self.reads.backlog.clone(),
+            progress: self.connection.get_ref().progress().clone(),
             peer: self.connection.get_ref().get_ref().connect_info(),
         }
     }

@@ -200,9 +200,10 @@ class Forked(Closed):
 class OutboxError(Error):
     """An outbox can't be opened, can't stage, or has stopped delivering. No staged record is dropped."""
 
-    reason: Literal["locked", "unusable", "full", "damaged", "io", "diverged", "progress_lost", "lost"]
+    reason: Literal["locked", "unusable", "full", "damaged", "io", "set_aside", "diverged", "progress_lost", "lost"]
     """The last three mean that the folder was copied or restored, that the outbox's cursor is gone, and that the log
-    has lost delivered records. See `recover` in `Client.outbox`."""
+    has lost delivered records. See `recover` in `Client.outbox`. With `set_aside`, the log has refused a batch, and
+    delivery continues without it."""
 
 
 class Lost(Error):

@@ -302,7 +302,7 @@ class OutboxStatus:
     staged: int
     """The number of records that were staged, including delivered ones."""
     delivered: int
-    """How many of them are known to be in the log."""
+    """How many of them are known to be in the log, or were set aside."""
     size: int
     """The size of the batches in the folder, in bytes."""
     repaired_bytes: int
@@ -311,3 +311,5 @@ class OutboxStatus:
     """Why the last attempt to deliver failed. There will be another one."""
     stopped: str | None
     """Why nothing more is delivered until the outbox is reopened."""
+    set_aside: int = 0
+    """The number of refused records in the folder. `quorate outbox` lists and exports them."""

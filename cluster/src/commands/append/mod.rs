@@ -14,6 +14,7 @@ mod outbox;
 mod pump;
 mod rest;
 mod resume;
+mod shared_outbox;
 mod tally;
 pub mod topic;
 mod unchanged;
@@ -21,8 +22,9 @@ mod work;
 
 use std::{
     cell::RefCell,
+    collections::BTreeSet,
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -105,14 +107,25 @@ struct Waits {
     progress: OnceLock<Progress>,
     /// Whether anything was sent twice. The first copy may still arrive.
     repeated: AtomicBool,
+    /// The nodes to which the latest attempts in a row could not connect.
+    unreached: Mutex<BTreeSet<String>>,
 }
 
 impl Waits {
+    fn unreached(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.unreached.lock().expect("nothing panics while holding it")
+    }
+
     fn client(self: Arc<Self>, global: &Global, output: Output) -> Result<Client, Failure> {
         let explainer = sdk::Explainer::new(global);
         sdk::listening_client(global, move |waiting| {
             if waiting.rpc == "AppendStream" {
                 self.repeated.store(true, Ordering::Relaxed);
+            }
+            if waiting.failure.is_some_and(|failure| failure.is_unreached()) {
+                self.unreached().insert(waiting.endpoint.to_owned());
+            } else {
+                self.unreached().clear();
             }
             match (explainer.explain(waiting), self.progress.get()) {
                 (Some(line), Some(progress)) => progress.note(output, &line),

@@ -30,7 +30,7 @@ pub(super) async fn kill(context: &Context<'_>) -> Result<()> {
     let records = world.recorder.fresh_records(3);
     let start = || {
         let (stdin, input) = io::pipe()?;
-        let mut command = site.cli(&["append", OUTBOX, "--outbox"])?;
+        let mut command = site.cli(&["append", OUTBOX, "--timeout", "10s", "--outbox"])?;
         command.arg(desk.dir().join("outbox")).stdin(stdin);
         anyhow::Ok((desk.run(command), input))
     };

@@ -19,6 +19,7 @@ use quorate_state_machine::{
     store::ReadView,
     types::{GroupId, LogIndex},
 };
+use quorate_tls::line::{LONGEST_TRANSFER, Progress};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -44,12 +45,13 @@ const STALLED: Duration = Duration::from_secs(60);
 pub(super) fn serve(
     context: Arc<Context>,
     credentials: Credentials,
+    progress: Progress,
     requests: Streaming<ExportRequest>,
 ) -> BoxStream<'static, Result<ExportResponse, Status>> {
     let (sender, receiver) = mpsc::channel(2);
     runtime::spawn(async move {
         let stop = context.stop.clone();
-        let export = Export { context, credentials, sender };
+        let export = Export { context, credentials, progress, sender };
         let ended = tokio::select! {
             ended = export.run(requests) => ended,
             () = stop.cancelled() => Err(ApiError::shutting_down()),
@@ -66,6 +68,7 @@ pub(super) fn serve(
 struct Export {
     context: Arc<Context>,
     credentials: Credentials,
+    progress: Progress,
     sender: mpsc::Sender<Result<ExportResponse, Status>>,
 }
 
@@ -252,7 +255,15 @@ impl Export {
     /// The caller's rules may change while an export lasts.
     async fn send(&self, open: &Open, response: ExportResponse) -> Result<(), ApiError> {
         self.context.access.authorize(&self.context, &self.credentials, open)?;
-        let sent = runtime::timeout(STALLED, self.sender.send(Ok(response))).await;
+        let began = runtime::now();
+        let mut send = std::pin::pin!(self.sender.send(Ok(response)));
+        let sent = loop {
+            let sent = runtime::timeout(STALLED, send.as_mut()).await;
+            let is_slow = || self.progress.age().is_some_and(|age| age < STALLED);
+            if sent.is_ok() || !is_slow() || began.elapsed() > LONGEST_TRANSFER {
+                break sent;
+            }
+        };
         sent.ok().and_then(Result::ok).ok_or_else(|| ApiError::deadline(Effect::None))
     }
 }

@@ -57,7 +57,14 @@ impl CopyService for Copies {
         request: Request<Streaming<wire::ExportRequest>>,
     ) -> Result<Response<Self::ExportStream>, Status> {
         let credentials = Credentials::of(&request);
-        Ok(Response::new(export::serve(self.context.clone(), credentials, request.into_inner())))
+        let connection = request.extensions().get::<crate::connections::ClientInfo>();
+        let progress = connection.map(|info| info.progress.clone()).unwrap_or_default();
+        Ok(Response::new(export::serve(
+            self.context.clone(),
+            credentials,
+            progress,
+            request.into_inner(),
+        )))
     }
 
     type CopyStream = BoxStream<'static, Result<wire::CopyResponse, Status>>;

@@ -22,6 +22,7 @@ class Staged:
         """Waits, without a time limit, until they are in the log. Returns where, or `None` if that is unknown.
 
         If delivery has stopped, this raises the reason, and the records stay staged.
+        If the log can never accept them, it raises an `OutboxError` with the reason `set_aside`.
         """
         return await wait(self._staged.delivered())
 
