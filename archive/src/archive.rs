@@ -138,6 +138,7 @@ impl Archive {
                 );
                 return Err(not_an_archive(&store, &problem));
             }
+            store.make_private().await?;
             store.check_atomic_creation().await?;
             store.create(layout::MANIFEST, wanted.encode()).await?;
         }

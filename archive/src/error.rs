@@ -22,6 +22,8 @@ pub enum Error {
     NoCredentials { problem: String },
     #[error("access to {location} is denied ({detail}). Check the credentials and permissions")]
     Denied { location: String, detail: String },
+    #[error("can't use {location} ({detail}). {advice}")]
+    Unusable { location: String, detail: String, advice: &'static str },
     #[error(
         "the bucket of {location} doesn't exist. Create it, or check its name and the endpoint"
     )]
@@ -82,6 +84,13 @@ impl Error {
                 | Self::Failed { .. }
                 | Self::BadCut { .. }
         )
+    }
+
+    /// Whether the store refuses the access key itself, and not just this request.
+    #[must_use]
+    pub fn is_bad_key(&self) -> bool {
+        let codes = ["InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken"];
+        matches!(self, Self::Denied { detail, .. } if codes.iter().any(|code| detail.ends_with(code)))
     }
 
     /// The damaged object, if that is the cause.

@@ -1,16 +1,34 @@
 //! A folder or a bucket, with the few operations that archives need.
 
+mod bucket;
 pub(crate) mod credentials;
 pub(crate) mod failure;
+mod http;
 mod location;
+mod private;
+mod rotation;
 
-use std::{fmt, io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    fmt, io,
+    ops::Range,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future::join_all};
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, path::Path};
 
 use crate::{Error, Result, layout};
+
+/// The pauses before a creation that has collided with another request is repeated.
+const CONFLICT_PAUSES_MS: [u64; 4] = [50, 200, 800, 3200];
+
+const LISTINGS_AT_ONCE: usize = 16;
 
 /// How to reach a store. Folders use only `single_writer`.
 #[derive(Clone, Default)]
@@ -25,6 +43,14 @@ pub struct StoreOptions {
     pub credentials_file: Option<PathBuf>,
     /// Get credentials from the cloud that this process runs in.
     pub instance_credentials: bool,
+    /// The bucket's name goes in front of the endpoint's host, instead of into the path.
+    pub virtual_hosted: bool,
+    /// The server-side encryption that uploads ask for: `AES256`, `aws:kms` or `aws:kms:dsse`.
+    pub encryption: Option<String>,
+    /// The key for that encryption. It implies `aws:kms`.
+    pub kms_key: Option<String>,
+    /// Settings of the S3 library, as `NAME=VALUE`.
+    pub settings: Vec<String>,
     /// How long an unreachable store is tried. `None`: 10 s.
     pub retry_for: Option<Duration>,
     /// Only one archiver ever runs, so the store needn't create objects atomically.
@@ -42,8 +68,10 @@ impl fmt::Debug for StoreOptions {
 #[derive(Clone)]
 pub struct Store {
     objects: Arc<dyn ObjectStore>,
-    /// The same objects, with a timeout that suits large uploads.
-    uploads: Arc<dyn ObjectStore>,
+    /// For a bucket: the same objects, with only the requests that every server knows.
+    basic: Option<Arc<dyn ObjectStore>>,
+    /// The server has refused an upload with a newer kind of checksum, and accepted it with MD5.
+    needs_md5: Arc<AtomicBool>,
     location: Arc<str>,
     folder: Option<Arc<std::path::Path>>,
     single_writer: bool,
@@ -58,8 +86,14 @@ impl fmt::Debug for Store {
 impl Store {
     /// Any implementation of a store, for tests.
     pub fn from_object_store(objects: Arc<dyn ObjectStore>, location: &str) -> Self {
-        let (uploads, location) = (objects.clone(), location.into());
-        Self { objects, uploads, location, folder: None, single_writer: false }
+        Self {
+            objects,
+            basic: None,
+            needs_md5: Arc::default(),
+            location: location.into(),
+            folder: None,
+            single_writer: false,
+        }
     }
 
     /// The absolute path or the URL, for people.
@@ -99,12 +133,38 @@ impl Store {
     }
 
     pub(crate) async fn exists(&self, name: &str) -> Result<bool> {
-        Ok(self.optional(self.objects.head(&Path::from(name)).await)?.is_some())
+        let path = Path::from(name);
+        match self.objects.head(&path).await {
+            // The answer to a HEAD request has no body, and so gives no reason.
+            Err(error) if matches!(failure::status(&error), Some(400 | 403)) => {
+                Ok(self.optional(self.objects.get_range(&path, 0..1).await)?.is_some())
+            }
+            found => Ok(self.optional(found)?.is_some()),
+        }
     }
 
+    /// Keeps other users out of a folder that is about to become an archive.
+    pub(crate) async fn make_private(&self) -> Result<()> {
+        let Some(folder) = self.folder.clone() else { return Ok(()) };
+        let prepared = crate::task::blocking(move || private::prepare(&folder)).await;
+        prepared.map_err(|error| failure::classify(&self.location, &error))
+    }
+
+    /// Uploads with a SHA-256 checksum, which the signature needs anyway, or else with MD5.
     async fn put_as(&self, name: &str, bytes: Bytes, mode: PutMode) -> object_store::Result<()> {
-        let objects = if bytes.len() > 64 << 10 { &self.uploads } else { &self.objects };
-        objects.put_opts(&Path::from(name), bytes.into(), mode.into()).await.map(drop)
+        let path = Path::from(name);
+        let Some(basic) = &self.basic else {
+            return self.objects.put_opts(&path, bytes.into(), mode.into()).await.map(drop);
+        };
+        if !self.needs_md5.load(Ordering::Relaxed) {
+            match self.objects.put_opts(&path, bytes.clone().into(), mode.clone().into()).await {
+                Err(error) if failure::may_be_unsupported(&error) => {}
+                ended => return ended.map(drop),
+            }
+        }
+        basic.put_opts(&path, bytes.into(), mode.into()).await?;
+        self.needs_md5.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
@@ -119,24 +179,61 @@ impl Store {
             }
             return self.put(name, bytes).await.map(|()| true);
         }
-        match self.put_as(name, bytes, PutMode::Create).await {
-            Ok(()) => Ok(true),
-            Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
-            Err(error) => Err(self.error(&error)),
+        let mut pauses = CONFLICT_PAUSES_MS.into_iter().map(Duration::from_millis);
+        loop {
+            match self.put_as(name, bytes.clone(), PutMode::Create).await {
+                Ok(()) => return Ok(true),
+                Err(error) if failure::is_conflict(&error) => {
+                    tokio::time::sleep(pauses.next().ok_or_else(|| self.error(&error))?).await;
+                }
+                Err(object_store::Error::AlreadyExists { .. }) => return Ok(false),
+                Err(error) => return Err(failure::of_creation(&self.location, &error)),
+            }
         }
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
-        self.optional(self.objects.delete(&Path::from(name)).await).map(drop)
+        let objects = self.basic.as_ref().unwrap_or(&self.objects);
+        self.optional(objects.delete(&Path::from(name)).await).map(drop)
     }
 
     /// The names of the objects and folders directly in a folder.
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>> {
         let found = self.objects.list_with_delimiter(Some(&Path::from(folder))).await;
         let found = found.map_err(|error| self.error(&error))?;
-        let paths = found.objects.iter().map(|object| &object.location);
-        let names = paths.chain(&found.common_prefixes).filter_map(Path::filename);
-        Ok(names.map(str::to_owned).collect())
+        let mut paths: Vec<Path> =
+            found.objects.into_iter().map(|object| object.location).collect();
+        for folders in found.common_prefixes.chunks(LISTINGS_AT_ONCE) {
+            let checks: Vec<_> = folders.iter().map(|path| self.is_deleted_chain(path)).collect();
+            let deleted = join_all(checks).await;
+            for (path, is_deleted) in folders.iter().zip(deleted) {
+                if !is_deleted.map_err(|error| self.error(&error))? {
+                    paths.push(path.clone());
+                }
+            }
+        }
+        Ok(paths.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
+    /// Servers that keep objects in real folders go on listing those when they are empty, some as
+    /// objects of no size.
+    async fn is_deleted_chain(&self, folder: &Path) -> object_store::Result<bool> {
+        let is_chain = folder.as_ref().parse::<u64>().is_ok();
+        if self.basic.is_none() || !is_chain {
+            return Ok(false);
+        }
+        // A chain has an object at its top, which saves the long listing.
+        let top = self.objects.list_with_delimiter(Some(folder)).await?;
+        if top.objects.iter().any(|object| object.size > 0) {
+            return Ok(false);
+        }
+        let mut objects = self.objects.list(Some(folder));
+        while let Some(object) = objects.try_next().await? {
+            if object.size > 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// The highest number that names an object in a folder, or 0.
@@ -160,8 +257,18 @@ impl Store {
                 _ => Ok(()),
             };
         }
-        let paths = self.objects.list(Some(&Path::from(folder))).map_ok(|object| object.location);
-        let mut deleted = self.objects.delete_stream(paths.boxed());
+        match (self.delete_all(&*self.objects, folder).await, &self.basic) {
+            // Not every server deletes in bulk, and each refuses in its own way.
+            (Err(Error::Failed { .. } | Error::Denied { .. }), Some(basic)) => {
+                self.delete_all(&**basic, folder).await
+            }
+            (ended, _) => ended,
+        }
+    }
+
+    async fn delete_all(&self, objects: &dyn ObjectStore, folder: &str) -> Result<()> {
+        let paths = objects.list(Some(&Path::from(folder))).map_ok(|object| object.location);
+        let mut deleted = objects.delete_stream(paths.boxed());
         while let Some(result) = deleted.next().await {
             self.optional(result)?;
         }

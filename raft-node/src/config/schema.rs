@@ -279,6 +279,11 @@ pub const KEYS: &[Key] = &[
         "get S3 credentials from the cloud's metadata service",
     ),
     optional(
+        "archive.s3_virtual_hosted",
+        Kind::Flag,
+        "address the bucket as BUCKET.HOST instead of HOST/BUCKET",
+    ),
+    optional(
         "upgrade.hold",
         Kind::Flag,
         "keep the current format level, so that you can still roll back to the previous release",

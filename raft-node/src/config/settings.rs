@@ -351,6 +351,8 @@ pub struct Archive {
     pub s3_credentials: Option<PathBuf>,
     /// Whether the cloud's metadata service may be asked for credentials.
     pub s3_instance_credentials: bool,
+    /// Whether the bucket's name is a part of the host name.
+    pub s3_virtual_hosted: bool,
 }
 
 impl Default for Archive {
@@ -363,6 +365,7 @@ impl Default for Archive {
             s3_ca: None,
             s3_credentials: None,
             s3_instance_credentials: false,
+            s3_virtual_hosted: false,
         }
     }
 }

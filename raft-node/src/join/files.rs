@@ -6,7 +6,7 @@ use std::{
     fmt::Write as _,
     fs::{self, OpenOptions},
     io::{self, Write as _},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -157,9 +157,12 @@ impl Folder {
     /// # Errors
     /// They can't be written.
     pub fn begin(&self) -> Result<Unfinished, Failed> {
-        for dir in [&self.dir, &self.data_dir] {
+        for dir in [self.dir.as_path()].into_iter().chain(self.data_dir.parent()) {
             fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
         }
+        // Records are not encrypted on disk.
+        let private = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.data_dir);
+        private.map_err(|why| cannot_write(&self.data_dir, &why))?;
         let marker = self.path(UNFINISHED);
         let text = b"quorate-node init or join was interrupted here. Repeat it.\n";
         durable::write(&marker, text).map_err(|why| cannot_write(&marker, &why))?;

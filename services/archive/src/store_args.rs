@@ -32,6 +32,22 @@ pub struct StoreArgs {
     #[arg(long, help_heading = "S3 options", value_parser = BoolishValueParser::new())]
     #[arg(env = "QUORATE_ARCHIVE_S3_INSTANCE_CREDENTIALS")]
     pub s3_instance_credentials: bool,
+    /// Address the bucket as BUCKET.HOST instead of HOST/BUCKET
+    #[arg(long, help_heading = "S3 options", value_parser = BoolishValueParser::new())]
+    #[arg(env = "QUORATE_ARCHIVE_S3_VIRTUAL_HOSTED")]
+    pub s3_virtual_hosted: bool,
+    /// Ask the server to encrypt uploads in this way [default: the bucket's setting]
+    #[arg(long, value_name = "KIND", help_heading = "S3 options", env = "QUORATE_ARCHIVE_S3_SSE")]
+    #[arg(value_parser = ["AES256", "aws:kms", "aws:kms:dsse"])]
+    pub s3_sse: Option<String>,
+    /// The KMS key for uploads; implies --s3-sse aws:kms
+    #[arg(long, value_name = "ID", help_heading = "S3 options")]
+    #[arg(env = "QUORATE_ARCHIVE_S3_SSE_KMS_KEY")]
+    pub s3_sse_kms_key: Option<String>,
+    /// For unusual servers: checksum_algorithm=crc64nvme, or true for disable_bulk_delete,
+    /// request_payer, sse_bucket_key_enabled or unsigned_payload; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", help_heading = "S3 options", hide_short_help = true)]
+    pub s3_setting: Vec<String>,
 }
 
 impl StoreArgs {
@@ -44,6 +60,10 @@ impl StoreArgs {
             ca_file: self.s3_ca.clone(),
             credentials_file: self.s3_credentials.clone(),
             instance_credentials: self.s3_instance_credentials,
+            virtual_hosted: self.s3_virtual_hosted,
+            encryption: self.s3_sse.clone(),
+            kms_key: self.s3_sse_kms_key.clone(),
+            settings: self.s3_setting.clone(),
             ..StoreOptions::default()
         }
     }
@@ -73,10 +93,18 @@ impl StoreArgs {
             ("--s3-region", self.s3_region.clone()),
             ("--s3-ca", file(&self.s3_ca)),
             ("--s3-credentials", file(&self.s3_credentials)),
+            ("--s3-sse", self.s3_sse.clone()),
+            ("--s3-sse-kms-key", self.s3_sse_kms_key.clone()),
         ];
-        let pairs = values.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?]));
+        let settings =
+            self.s3_setting.iter().map(|setting| ("--s3-setting", Some(setting.clone())));
+        let pairs = values
+            .into_iter()
+            .chain(settings)
+            .filter_map(|(name, value)| Some([name.to_owned(), value?]));
         let flag = self.s3_instance_credentials.then(|| "--s3-instance-credentials".to_owned());
-        pairs.flatten().chain(flag).collect()
+        let hosted = self.s3_virtual_hosted.then(|| "--s3-virtual-hosted".to_owned());
+        pairs.flatten().chain(flag).chain(hosted).collect()
     }
 
     /// `quorate archive SUBCOMMAND` for an archive in this store, for people to copy.

@@ -68,6 +68,11 @@ archive:
     # Amazon S3, if empty.
     endpoint: ""
     region: ""
+    # Address the bucket as BUCKET.HOST instead of HOST/BUCKET.
+    virtualHosted: false
+    # Server-side encryption: AES256, aws:kms or aws:kms:dsse, and the KMS key. The bucket's own, if empty.
+    sse: ""
+    sseKmsKey: ""
     # A secret with ca.crt, if the endpoint's certificate is from a private authority.
     caSecret: ""
   # The name of an existing PersistentVolumeClaim. The archive is in its folder `archive`.

@@ -49,6 +49,10 @@ impl Problem {
         match self {
             // The archive has more than the cluster.
             Self::Cluster(error) => error.kind() == ErrorKind::BadPosition,
+            // systemd passes on a copy of the keys, which only a restart renews.
+            Self::Store(error) if error.is_bad_key() => {
+                std::env::var_os("CREDENTIALS_DIRECTORY").is_some()
+            }
             Self::Store(error) => matches!(
                 error,
                 StoreError::OtherCluster { .. }

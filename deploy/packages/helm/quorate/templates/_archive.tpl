@@ -21,6 +21,15 @@ env:
   {{- with $s3.region }}
   - { name: QUORATE_ARCHIVE_S3_REGION, value: {{ quote . }} }
   {{- end }}
+  {{- if $s3.virtualHosted }}
+  - { name: QUORATE_ARCHIVE_S3_VIRTUAL_HOSTED, value: "true" }
+  {{- end }}
+  {{- if and .writes $s3.sse }}
+  - { name: QUORATE_ARCHIVE_S3_SSE, value: {{ quote $s3.sse }} }
+  {{- end }}
+  {{- if and .writes $s3.sseKmsKey }}
+  - { name: QUORATE_ARCHIVE_S3_SSE_KMS_KEY, value: {{ quote $s3.sseKmsKey }} }
+  {{- end }}
   {{- if $s3.caSecret }}
   - { name: QUORATE_ARCHIVE_S3_CA, value: /etc/quorate/archive-ca/ca.crt }
   {{- end }}

@@ -40,6 +40,7 @@ impl StoredArchive {
             ca_file: settings.s3_ca.clone(),
             credentials_file: settings.s3_credentials.clone(),
             instance_credentials: settings.s3_instance_credentials,
+            virtual_hosted: settings.s3_virtual_hosted,
             retry_for: Some(RETRY_FOR),
             ..StoreOptions::default()
         };
