@@ -8,13 +8,13 @@ use quorate_proto::patterns;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Damage, Error, FIRST_FORMAT, FORMAT, Result, Store,
+    Damage, Error, FIRST_FORMAT, FORMAT, Former, Result, Store,
     codec::{self, Unreadable},
     layout, task,
 };
 
 /// What `archive.json` says.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// The version of the stored format.
     pub format: u32,
@@ -26,6 +26,15 @@ pub struct Manifest {
     pub groups: u32,
     /// The logs that are archived, sorted. They change only when they are extended to whole topics.
     pub patterns: Vec<String>,
+    /// The patterns of the logs that are left out, sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excluded: Vec<String>,
+    /// The chains below this one get no more rounds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_chain: Option<u64>,
+    /// The clusters that wrote earlier chains, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former: Vec<Former>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -48,25 +57,29 @@ impl Manifest {
         self.cluster_id == layout::hex(cluster_id)
     }
 
-    /// Whether a pattern matches the log.
+    /// Whether a pattern matches the log, and it isn't excluded.
     #[must_use]
     pub fn covers(&self, log: &str) -> bool {
-        self.patterns.iter().any(|pattern| patterns::matches(pattern, log))
+        self.patterns.iter().any(|pattern| patterns::matches(pattern, log)) && !self.excludes(log)
     }
 
-    /// Whether an extension to whole topics can add this log.
+    /// Whether an extension to whole topics, or the end of an exclusion, can add this log.
     pub(crate) fn may_gain(&self, log: &str) -> bool {
         let mut topics = self.patterns.iter().flat_map(|pattern| patterns::may_divide(pattern));
-        topics.any(|topic| patterns::matches(&patterns::of_topic(topic), log))
+        self.excludes(log) || topics.any(|topic| patterns::matches(&patterns::of_topic(topic), log))
     }
 
     fn checksum(&self) -> u32 {
-        let Self { format, id, cluster_id, groups, patterns } = self;
-        let text = format!("{format} {id} {cluster_id} {groups} {}", patterns.join(" "));
+        let Self { format, id, cluster_id, groups, patterns, excluded, first_chain, former } = self;
+        let mut text = format!("{format} {id} {cluster_id} {groups} {}", patterns.join(" "));
+        if !excluded.is_empty() || first_chain.is_some() || !former.is_empty() {
+            text += &serde_json::to_string(&(excluded, first_chain, former))
+                .expect("it has only text and numbers");
+        }
         crc32c::crc32c(text.as_bytes())
     }
 
-    fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let stored = StoredManifest { manifest: self.clone(), checksum: self.checksum() };
         (serde_json::to_string_pretty(&stored).expect("it has only text and numbers") + "\n").into()
     }
@@ -123,11 +136,19 @@ impl Archive {
         patterns.sort();
         patterns.dedup();
         let (id, cluster_id) = (layout::hex(&rand::random::<[u8; 16]>()), layout::hex(cluster_id));
-        let wanted = Manifest { format: FIRST_FORMAT, id, cluster_id, groups, patterns };
+        let wanted = Manifest {
+            format: FIRST_FORMAT,
+            id,
+            cluster_id,
+            groups,
+            patterns,
+            ..Manifest::default()
+        };
 
         // Listed first: whatever another archiver has written by then came after its manifest.
         let names = store.list("").await?;
-        let is_new = !store.exists(layout::MANIFEST).await?;
+        let is_new =
+            !store.exists(layout::MANIFEST).await? && !store.exists(layout::MANIFEST_COPY).await?;
         if is_new {
             let is_foreign = |name: &&String| {
                 !name.starts_with('.') && *name != layout::MARKS && *name != "lost+found"
@@ -155,14 +176,12 @@ impl Archive {
             archive.store.check_atomic_creation().await?;
         }
         if patterns::topics_in(&patterns) == patterns::topics_in(&found.patterns) {
+            archive.repair_manifest().await?;
             return Ok(archive);
         }
         patterns.sort();
-        archive
-            .store
-            .put(layout::MANIFEST, Manifest { patterns, ..found.clone() }.encode())
-            .await?;
-        Self::open(archive.store).await
+        let extended = Manifest { patterns, ..found.clone() };
+        archive.replace_manifest(&extended).await
     }
 
     /// What the archive is a copy of.

@@ -25,6 +25,9 @@ pub(crate) fn sha256(bytes: &[u8]) -> Bytes {
 
 /// The lowest format that can describe these logs.
 pub(crate) fn format_for(logs: &[LogDelta]) -> u32 {
+    if logs.iter().any(|log| !log.inherited.is_empty()) {
+        return FORMAT;
+    }
     let formats = logs.iter().filter_map(LogDelta::info).map(|info| match info.table {
         Some(_) if info.has_ttl() => FORMAT,
         Some(_) => TABLE_FORMAT,

@@ -1,5 +1,7 @@
 //! A round in the making: from the responses of `Export` to a `Round`.
 
+mod delta;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -8,20 +10,16 @@ use std::{
 use bytes::Bytes;
 use quorate_proto::{
     admin::v1::Principal,
-    copy::v1::{CutEnd, ExportResponse, LogChange, LogState, Rows},
+    copy::v1::{CutEnd, ExportResponse, HistoryPoint, LogChange, LogState, Rows},
     route::Layout,
 };
 
+use self::delta::{Past, add_log};
 use crate::{
-    Committed, Error, Log, Outcome, Point, Result, Writer, codec,
-    format::{
-        Block, Gap, Header, LogBlocks, LogDelta, MissingGroup, Principals, Round, StoredRows,
-    },
-    packer::Packer,
+    Committed, Error, Outcome, Result, Writer, codec, forks,
+    format::{Block, Header, LogDelta, MissingGroup, Principals, Round, StoredRows},
+    packer::{Address, Packer, Source},
 };
-
-/// See `LogCopy.incarnation` in `copy.proto`.
-const FIRST_RESTORED_INCARNATION: u64 = 1 << 52;
 
 /// The next round of a [`Writer`]. Dropping it abandons the round.
 ///
@@ -35,6 +33,9 @@ pub struct Draft<'a> {
     deleted: BTreeSet<String>,
     logs: BTreeMap<String, Changed>,
     principals: Option<Principals>,
+    lacks_principals: bool,
+    has_tokens: bool,
+    history: BTreeMap<u32, HistoryPoint>,
     packer: Packer,
     records: u64,
     /// The first error. It may have left out a change, so the round can't be committed.
@@ -46,6 +47,8 @@ struct Changed {
     delta: LogDelta,
     /// Where the next batch must begin.
     next_offset: u64,
+    /// The export continues the chain's log of this name across a fork, from this offset.
+    continues_at: Option<u64>,
     blocks: Vec<Block>,
     /// While a table's rows arrive: the offsets that the next one may have.
     row_offsets: Option<Range<u64>>,
@@ -85,14 +88,23 @@ fn bad_cut(problem: String) -> Error {
 impl<'a> Draft<'a> {
     pub(crate) fn new(writer: &'a mut Writer, requested_ms: u64) -> Self {
         let (archive, round) = (&writer.archive, writer.point().header().round + 1);
+        let last = writer.point().header();
         Self {
+            lacks_principals: last.lacks_principals,
+            has_tokens: last.has_tokens,
+            history: last.history.iter().map(|point| (point.group, *point)).collect(),
             requested_ms: requested_ms.max(writer.point().header().cuts_requested_ms()),
             ends: vec![None; writer.groups as usize],
             missing: Vec::new(),
             deleted: BTreeSet::new(),
             logs: BTreeMap::new(),
             principals: None,
-            packer: Packer::new(archive.store.clone(), writer.chain(), round),
+            packer: Packer::new(
+                archive.store.clone(),
+                writer.chain(),
+                round,
+                writer.uploads.next_part,
+            ),
             records: 0,
             failure: None,
             writer,
@@ -147,12 +159,17 @@ impl<'a> Draft<'a> {
             );
             return Err(Error::Rewound { problem });
         }
+        self.history.extend(response.history.map(|point| (point.group, point)));
         self.ends[group] = response.end;
         Ok(())
     }
 
     async fn add_change(&mut self, change: LogChange) -> Result<()> {
         let LogChange { name, incarnation, batches, .. } = change;
+        // Older nodes export excluded logs too.
+        if self.writer.archive.manifest().excludes(&name) {
+            return Ok(());
+        }
         if change.deleted {
             if self.writer.point().incarnation(&name, incarnation).is_some() {
                 self.deleted.insert(name);
@@ -160,7 +177,14 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         if let Some(state) = change.state {
-            self.add_state(&name, incarnation, state)?;
+            let mut continues_at = None;
+            if let Some(parent) = change.continues {
+                let parent = self.writer.point().incarnation(&name, parent);
+                let parent =
+                    parent.ok_or_else(|| bad_cut(format!("{name:?} continues an unknown log")))?;
+                continues_at = Some(parent.info.next_offset.min(change.cut_at.unwrap_or(u64::MAX)));
+            }
+            self.add_state(&name, incarnation, state, continues_at)?;
         }
         let log = self.logs.get_mut(&name).filter(|log| log.incarnation == incarnation);
         let log = log.ok_or_else(|| bad_cut(format!("{name:?} has no state")))?;
@@ -191,16 +215,25 @@ impl<'a> Draft<'a> {
             log.next_offset = end;
             self.records += u64::from(batch.count);
         }
-        self.packer.add(&name, rows.rows, batches).await
+        self.packer.add(Source { name: &name, incarnation, start_offset }, rows.rows, batches).await
     }
 
-    fn add_state(&mut self, name: &str, incarnation: u64, state: LogState) -> Result<()> {
+    fn add_state(
+        &mut self,
+        name: &str,
+        incarnation: u64,
+        state: LogState,
+        continues_at: Option<u64>,
+    ) -> Result<()> {
         let info = state.info.as_ref().filter(|i| i.name == name && i.incarnation == incarnation);
         let Some(info) = info.filter(|_| !self.logs.contains_key(name)) else {
             return Err(bad_cut(format!("{name:?} has a second state, or that of another log")));
         };
         let known = self.writer.point().incarnation(name, incarnation);
-        let archived = known.map_or(0, |log| log.info.next_offset);
+        let blocks = self.writer.uploads.blocks(name, incarnation, info.start_offset);
+        let uploaded = blocks.last().map(|block| block.next_offset);
+        let archived =
+            known.map(|log| log.info.next_offset).or(continues_at).or(uploaded).unwrap_or(0);
         if info.next_offset < archived {
             let end = info.next_offset;
             let problem = format!("{name:?} ends at offset {end}, and its copy at {archived}");
@@ -211,7 +244,7 @@ impl<'a> Draft<'a> {
         let delta = LogDelta { state: Some(state), first_offset, ..LogDelta::default() };
         self.logs.insert(
             name.to_owned(),
-            Changed { incarnation, delta, next_offset, blocks: Vec::new(), row_offsets: None },
+            Changed { incarnation, delta, next_offset, continues_at, blocks, row_offsets: None },
         );
         Ok(())
     }
@@ -228,10 +261,23 @@ impl<'a> Draft<'a> {
         self.packer.raw_bytes
     }
 
+    /// Records that the archiver may not read the principals.
+    pub fn lack_principals(&mut self) {
+        self.lacks_principals = true;
+    }
+
     /// Sets the principals, which otherwise stay as they are. Tokens and usage are left out.
     pub fn set_principals(&mut self, mut principals: Vec<Principal>) {
+        principals.iter_mut().for_each(|principal| principal.tokens.clear());
+        self.set_principals_with_tokens(principals);
+        self.has_tokens = false;
+    }
+
+    /// The same, with the hashes of their tokens.
+    pub fn set_principals_with_tokens(&mut self, mut principals: Vec<Principal>) {
+        self.lacks_principals = false;
+        self.has_tokens = true;
         for principal in &mut principals {
-            principal.tokens.clear();
             principal.stored_bytes_now = 0;
         }
         principals.sort_by(|a, b| a.name.cmp(&b.name));
@@ -254,11 +300,16 @@ impl<'a> Draft<'a> {
             raw_bytes,
             ..Committed::default()
         };
-        for (log, block) in self.packer.finish().await? {
+        for Address { log, block, .. } in self.packer.finish().await? {
             summary.stored_bytes += u64::from(block.stored_bytes);
             self.logs.get_mut(&log).expect("a state precedes its batches").add_block(block);
         }
 
+        let manifest = self.writer.archive.manifest();
+        if !manifest.excluded.is_empty() {
+            let names = point.logs().map(|log| &log.info.name);
+            self.deleted.extend(names.filter(|name| manifest.excludes(name)).cloned());
+        }
         let deleted_logs = self.deleted.into_iter().collect();
         let mut round = Round { deleted_logs, principals: self.principals, ..Round::default() };
         let is_first_cut = |log: &Changed| {
@@ -269,12 +320,17 @@ impl<'a> Draft<'a> {
         for (name, log) in self.logs {
             let is_first_cut = is_first_cut(&log);
             let before = before.as_ref().filter(|_| is_first_cut);
-            add_log(&mut round, point, before, is_first_cut, name, log);
+            let is_beginning = is_first_cut
+                && before.is_none_or(|before| manifest.is_closed(before.header().chain));
+            add_log(&mut round, Past { point, before, is_beginning }, name, log);
         }
+        forks::inherit_from_deleted(&self.writer.archive, point, &mut round.logs).await?;
         let same_floor = |(a, b): (&CutEnd, &CutEnd)| a.epoch_floor == b.epoch_floor;
         if last.round > 0
             && round == Round::default()
             && self.missing == last.missing
+            && self.lacks_principals == last.lacks_principals
+            && self.has_tokens == last.has_tokens
             && positions.iter().zip(&last.positions).all(same_floor)
         {
             return self.writer.confirm(self.requested_ms).await;
@@ -293,6 +349,9 @@ impl<'a> Draft<'a> {
             missing: self.missing,
             completed_ms: completed_ms.max(self.requested_ms).max(last.completed_ms),
             positions,
+            lacks_principals: self.lacks_principals,
+            has_tokens: self.has_tokens,
+            history: self.history.into_values().collect(),
         });
         point.check(&round).map_err(bad_cut)?;
         summary.gaps = round.gaps.clone();
@@ -300,55 +359,5 @@ impl<'a> Draft<'a> {
         summary.changed_logs = names.collect();
         let is_committed = self.writer.commit(round).await?;
         Ok(if is_committed { Outcome::Committed(summary) } else { Outcome::Lost })
-    }
-}
-
-/// Adds a log to the round, with the gap before its new records, unless it is unchanged. `before` is
-/// the end of the previous chain, if this is the chain's first cut of the log's group.
-fn add_log(
-    round: &mut Round,
-    point: &Point,
-    before: Option<&Point>,
-    is_first_cut: bool,
-    name: String,
-    log: Changed,
-) {
-    let Changed { incarnation, mut delta, next_offset, blocks, .. } = log;
-    let known = point.incarnation(&name, incarnation);
-    let resumes = blocks.first().map_or(next_offset, |block| block.first_offset);
-    let archived = match known.or_else(|| before?.incarnation(&name, incarnation)) {
-        Some(known) => known.info.next_offset,
-        // What was trimmed before the archive began was never meant to be in it.
-        None if is_first_cut && before.is_none() => resumes,
-        // A restored log never had records below its first start.
-        None if incarnation >= FIRST_RESTORED_INCARNATION => {
-            delta.state.as_ref().map_or(0, |state| state.trimmed_on_request)
-        }
-        None => 0,
-    };
-    if known.is_none() {
-        delta.first_offset = archived.min(resumes);
-    }
-    if resumes > archived {
-        round.gaps.push(Gap {
-            log: name.clone(),
-            incarnation,
-            from_offset: archived,
-            to_offset: resumes,
-            trimmed_on_request: delta
-                .state
-                .as_ref()
-                .is_some_and(|s| s.trimmed_on_request >= resumes),
-            round: point.header().round + 1,
-        });
-    }
-    if !blocks.is_empty() {
-        round.blocks.push(LogBlocks { log: name, incarnation, blocks });
-    }
-    let has_cursors = !delta.cursors.is_empty() || !delta.deleted_cursors.is_empty();
-    let drops_cursors = delta.reset_cursors && known.is_some_and(|log| !log.cursors.is_empty());
-    if has_cursors || drops_cursors || delta.rows.is_some() || known.map(Log::state) != delta.state
-    {
-        round.logs.push(delta);
     }
 }

@@ -38,7 +38,8 @@ pub enum Error {
     NotAnArchive { location: String, problem: String },
     #[error(
         "{location} is the archive of cluster {archive}, but this is cluster {cluster}. Choose \
-         an empty folder or prefix"
+         an empty folder or prefix. If this cluster has replaced that one permanently, see `quorate \
+         archive adopt --help`"
     )]
     OtherCluster { location: String, archive: String, cluster: String },
     #[error(

@@ -1,6 +1,7 @@
 //! The names of objects.
 
 pub(crate) const MANIFEST: &str = "archive.json";
+pub(crate) const MANIFEST_COPY: &str = "marks/archive.json";
 pub(crate) const HEARTBEAT: &str = "heartbeat";
 pub(crate) const MARKS: &str = "marks";
 
@@ -22,6 +23,18 @@ pub(crate) fn rounds(chain: u64) -> String {
 
 pub(crate) fn round(chain: u64, round: u64) -> String {
     format!("{chain:06}/rounds/{round:012}")
+}
+
+pub(crate) fn round_copy(chain: u64, round: u64) -> String {
+    format!("{chain:06}/copies/{round:012}")
+}
+
+pub(crate) fn checked(chain: u64) -> String {
+    format!("{chain:06}/checked")
+}
+
+pub(crate) fn uploads(chain: u64) -> String {
+    format!("{chain:06}/uploads")
 }
 
 pub(crate) fn index(chain: u64, period: u64) -> String {

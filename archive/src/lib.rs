@@ -6,8 +6,9 @@
 //! | to | use | modules |
 //! |---|---|---|
 //! | reach a folder or a bucket | [`Store`] | `store` |
-//! | open an archive, and manage its chains | [`Archive`] | `archive`, `chains` |
-//! | add rounds | [`Writer`], [`Draft`] | `writer`, `draft`, `packer` |
+//! | open an archive, and manage its chains | [`Archive`] | `archive`, `amend`, `chains` |
+//! | add rounds | [`Writer`], [`Draft`] | `writer`, `draft`, `packer`, `forks`, `uploads` |
+//! | record what was read back | [`Archive::verification`] | `checked` |
 //! | get the state at a round | [`Point`] | `point`, `history`, `last_seen` |
 //! | see which groups a round lacks | [`format::Header`] | `missing` |
 //! | read the records up to a round | [`Archive::batches`] | `blocks` |
@@ -19,13 +20,16 @@
 //! asynchronous needs a tokio runtime.
 #![warn(missing_docs)]
 
+mod amend;
 mod archive;
 mod blocks;
 mod cache;
 mod chains;
+mod checked;
 mod codec;
 mod draft;
 mod error;
+mod forks;
 mod history;
 mod last_seen;
 mod layout;
@@ -39,12 +43,14 @@ mod store;
 mod task;
 #[cfg(test)]
 mod tests;
+mod uploads;
 mod verify;
 mod writer;
 
 pub use object_store;
 
 pub use crate::{
+    amend::Former,
     archive::{Archive, Manifest},
     blocks::{Located, LogBatches},
     chains::Chain,
@@ -63,8 +69,8 @@ pub mod format {
     include!(concat!(env!("OUT_DIR"), "/quorate.archive.v1.rs"));
 }
 
-/// The newest version of the stored format. Only objects that describe a table with a time to live
-/// need it: an older reader would restore rows that never expire.
+/// The newest version of the stored format. Only objects that an older reader would misread need
+/// it: those with rows that expire, inherited records, excluded logs or a former cluster.
 pub const FORMAT: u32 = 3;
 /// The version of objects that describe other tables, which an older reader would take for logs.
 const TABLE_FORMAT: u32 = 2;

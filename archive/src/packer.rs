@@ -10,16 +10,40 @@ use quorate_proto::v1::{Row, StoredBatch};
 use crate::{
     Error, Result, Store,
     codec::{self, MAX_DATA_BYTES},
-    format::{Batches, Block},
-    layout, task,
+    format::{Batches, Block, Upload, UploadedBlock},
+    layout, task, uploads,
 };
 
 pub(crate) const BLOCK_BYTES: usize = 1 << 20;
 /// With the object that is being filled, this bounds the memory at 64 MiB.
 const PARALLEL_UPLOADS: usize = 3;
 
-/// The name of a block's log, and its address.
-type Address = (String, Block);
+/// The log that blocks belong to.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) incarnation: u64,
+    pub(crate) start_offset: u64,
+}
+
+/// A block, and what a note of its upload says about its log.
+pub(crate) struct Address {
+    pub(crate) log: String,
+    incarnation: u64,
+    begins_log: bool,
+    pub(crate) block: Block,
+}
+
+impl Address {
+    fn noted(&self) -> UploadedBlock {
+        UploadedBlock {
+            log: self.log.clone(),
+            incarnation: self.incarnation,
+            block: Some(self.block.clone()),
+            begins_log: self.begins_log,
+        }
+    }
+}
 
 pub(crate) struct Packer {
     store: Store,
@@ -35,12 +59,12 @@ pub(crate) struct Packer {
 }
 
 impl Packer {
-    pub(crate) fn new(store: Store, chain: u64, round: u64) -> Self {
+    pub(crate) fn new(store: Store, chain: u64, round: u64, part: u32) -> Self {
         Self {
             store,
             chain,
             round,
-            part: 0,
+            part,
             filling: Vec::new(),
             filled_bytes: 0,
             uploads: VecDeque::new(),
@@ -52,7 +76,7 @@ impl Packer {
     /// Adds sorted rows and consecutive batches of a log. Waits while the uploads are behind.
     pub(crate) async fn add(
         &mut self,
-        log: &str,
+        log: Source<'_>,
         rows: Vec<Row>,
         batches: Vec<StoredBatch>,
     ) -> Result<()> {
@@ -65,22 +89,31 @@ impl Packer {
         Ok(())
     }
 
-    async fn add_block(&mut self, log: &str, content: Batches) -> Result<()> {
+    async fn add_block(&mut self, log: Source<'_>, content: Batches) -> Result<()> {
         let address = content.address().expect("the draft has checked the offsets");
         let (block, raw) = (Block { round: self.round, ..address }, content.encode_to_vec());
         if raw.len() > MAX_DATA_BYTES {
-            return Err(Error::BadCut { problem: format!("a batch of {log:?} exceeds 16 MiB") });
+            return Err(Error::BadCut {
+                problem: format!("a batch of {:?} exceeds 16 MiB", log.name),
+            });
         }
         if self.filled_bytes + raw.len() > MAX_DATA_BYTES {
-            self.upload().await?;
+            self.upload(self.round == 1).await?;
         }
         self.filled_bytes += raw.len();
         self.raw_bytes += raw.len() as u64;
-        self.filling.push(((log.to_owned(), Block { part: self.part, ..block }), raw));
+        let address = Address {
+            log: log.name.to_owned(),
+            incarnation: log.incarnation,
+            begins_log: block.first_offset <= log.start_offset
+                && log.start_offset < block.next_offset,
+            block: Block { part: self.part, ..block },
+        };
+        self.filling.push((address, raw));
         Ok(())
     }
 
-    async fn upload(&mut self) -> Result<()> {
+    async fn upload(&mut self, is_resumable: bool) -> Result<()> {
         self.wait_until_at_most(PARALLEL_UPLOADS - 1).await?;
         let (blocks, bytes) = (mem::take(&mut self.filling), mem::take(&mut self.filled_bytes));
         let (store, chain) = (self.store.clone(), self.chain);
@@ -89,7 +122,12 @@ impl Packer {
             let (name, object, addresses) =
                 task::blocking(move || pack(chain, blocks, bytes)).await;
             // The name determines the content, so overwriting is harmless, and can be retried.
-            store.put(&name, object.into()).await.map(|()| addresses)
+            store.put(&name, object.into()).await?;
+            if is_resumable {
+                let blocks = addresses.iter().map(Address::noted).collect();
+                uploads::save(&store, chain, Upload { blocks }).await?;
+            }
+            Ok::<_, Error>(addresses)
         }));
         Ok(())
     }
@@ -106,7 +144,7 @@ impl Packer {
     /// The addresses of all blocks, in the order in which they were added, once all are stored.
     pub(crate) async fn finish(mut self) -> Result<Vec<Address>> {
         if !self.filling.is_empty() {
-            self.upload().await?;
+            self.upload(false).await?;
         }
         self.wait_until_at_most(0).await?;
         Ok(self.uploaded)
@@ -138,11 +176,11 @@ fn pack(
 ) -> (String, Vec<u8>, Vec<Address>) {
     let mut context = zstd_safe::CCtx::create();
     let (mut object, mut addresses) = (Vec::with_capacity(bytes), Vec::new());
-    for ((log, mut block), raw) in blocks {
-        codec::pack(&mut context, &raw, &mut block, &mut object);
-        addresses.push((log, block));
+    for (mut address, raw) in blocks {
+        codec::pack(&mut context, &raw, &mut address.block, &mut object);
+        addresses.push(address);
     }
     let hash = codec::sha256(&object);
-    addresses.iter_mut().for_each(|(_, block)| block.object_sha256 = hash.clone());
+    addresses.iter_mut().for_each(|address| address.block.object_sha256 = hash.clone());
     (layout::data(chain, &hash), object, addresses)
 }

@@ -9,8 +9,11 @@ use quorate_proto::{
     v1::LogInfo,
 };
 
-use crate::format::{
-    Block, Gap, Header, Index, LogBlocks, LogDelta, Principals, Round, StoredRows,
+use crate::{
+    forks,
+    format::{
+        Block, Gap, Header, Index, LogBlocks, LogDelta, Piece, Principals, Round, StoredRows,
+    },
 };
 
 /// A period normally ends after this many rounds, which a reader fetches within a second. Unit
@@ -38,6 +41,8 @@ pub struct Log {
     pub cursors: BTreeMap<String, CursorState>,
     /// Where this chain's records and gaps of the log begin.
     pub first_offset: u64,
+    /// The records below `first_offset` that the chain has stored for the log's ancestors.
+    pub inherited: Vec<Piece>,
     /// The chain has every record from here to the end. Not above the start offset.
     pub contiguous_from: u64,
     /// The rows of a table that were last stored.
@@ -115,7 +120,7 @@ impl Point {
         &self.gaps
     }
 
-    /// The principals and their rules, without tokens.
+    /// The principals and their rules. The header says whether they have their tokens.
     #[must_use]
     pub fn principals(&self) -> &[Principal] {
         &self.principals
@@ -128,14 +133,23 @@ impl Point {
     /// The offsets of a log that the chain has, in order.
     pub(crate) fn archived(&self, name: &str, incarnation: u64) -> Vec<Range<u64>> {
         let Some(log) = self.incarnation(name, incarnation) else { return Vec::new() };
-        let (mut ranges, mut from) = (Vec::new(), log.first_offset);
-        for gap in self.gaps.iter().filter(|g| g.incarnation == incarnation && g.log == name) {
-            ranges.push(from..gap.from_offset);
-            from = gap.to_offset;
+        self.pieces(log).iter().map(Piece::offsets).collect()
+    }
+
+    /// The same, with the incarnations that they are stored under.
+    pub(crate) fn pieces(&self, log: &Log) -> Vec<Piece> {
+        let incarnation = log.info.incarnation;
+        let mut pieces = log.inherited.clone();
+        let mut from_offset = log.first_offset;
+        for gap in
+            self.gaps.iter().filter(|g| g.incarnation == incarnation && g.log == log.info.name)
+        {
+            pieces.push(Piece { incarnation, from_offset, to_offset: gap.from_offset });
+            from_offset = gap.to_offset;
         }
-        ranges.push(from..log.info.next_offset);
-        ranges.retain(|range| !range.is_empty());
-        ranges
+        pieces.push(Piece { incarnation, from_offset, to_offset: log.info.next_offset });
+        pieces.retain(|piece| !piece.offsets().is_empty());
+        pieces
     }
 
     /// The number of entries that an index needs for the state.
@@ -226,9 +240,10 @@ impl Point {
             delta.state.unwrap_or_default();
         let (info, first_offset) = (info.unwrap_or_default(), delta.first_offset);
         let old = self.logs.remove(&info.name).filter(|l| l.info.incarnation == info.incarnation);
+        let inherited = old.as_ref().map_or(delta.inherited, |old| old.inherited.clone());
         let (mut cursors, contiguous_from, rows) = match old.map(Arc::unwrap_or_clone) {
             Some(old) => (old.cursors, old.contiguous_from, old.rows),
-            None => (BTreeMap::new(), first_offset, None),
+            None => (BTreeMap::new(), forks::contiguous_from(&inherited, first_offset), None),
         };
         if delta.reset_cursors {
             cursors.clear();
@@ -245,6 +260,7 @@ impl Point {
             fingerprint,
             cursors,
             first_offset,
+            inherited,
             contiguous_from,
             rows: delta.rows.map(Arc::new).or(rows),
         };
@@ -264,6 +280,7 @@ impl Point {
         let logs = self.logs().map(|log| LogDelta {
             state: Some(log.state()),
             first_offset: log.first_offset,
+            inherited: log.inherited.clone(),
             cursors: log.cursors.values().cloned().collect(),
             rows: log.rows.as_deref().cloned(),
             ..LogDelta::default()

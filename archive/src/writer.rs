@@ -1,13 +1,18 @@
 //! Extending a chain. Any number of writers may try: creating a round's object commits it, and only
 //! one creation succeeds.
 
-use quorate_proto::{copy::v1::KnownLog, route::Layout, v1::LogInfo};
+use quorate_proto::{
+    copy::v1::KnownLog,
+    route::{self, Layout},
+    v1::LogInfo,
+};
 
 use crate::{
     Archive, Damage, Draft, Error, Point, Result, codec,
     format::{Gap, Header, Heartbeat, Round},
     history::{Indexes, bad_round},
     layout, planted, task,
+    uploads::Uploads,
 };
 
 const HEARTBEAT_INTERVAL_MS: u64 = 60_000;
@@ -48,6 +53,7 @@ pub struct Writer {
     /// The cluster's groups, each of which has a cut in a round.
     pub(crate) groups: u32,
     point: Point,
+    pub(crate) uploads: Uploads,
     current_ms: u64,
     /// The latest time that a round or our heartbeat proves to a reader.
     published_ms: u64,
@@ -64,7 +70,14 @@ impl Writer {
         };
         let current_ms = point.header().requested_ms;
         let groups = archive.manifest().groups;
-        Ok(Self { archive: archive.clone(), groups, point, current_ms, published_ms: current_ms })
+        Ok(Self {
+            archive: archive.clone(),
+            groups,
+            point,
+            uploads: Uploads::default(),
+            current_ms,
+            published_ms: current_ms,
+        })
     }
 
     /// The number of the chain.
@@ -91,16 +104,36 @@ impl Writer {
         let group_of =
             |log: &LogInfo| layout.map_or(log.group, |layout| layout.group_of(&log.name));
         let logs = self.point.logs().filter(|log| group_of(&log.info) == group);
-        logs.map(|log| KnownLog {
+        let committed = logs.map(|log| KnownLog {
             name: log.info.name.clone(),
             incarnation: log.info.incarnation,
             next_offset: log.info.next_offset,
             fingerprint: if log.lacks_rows() { 0 } else { log.fingerprint },
-            start_offset: log.info.start_offset,
+            start_offset: log.contiguous_from,
             lacks_rows: log.lacks_rows(),
-            ..Default::default()
-        })
-        .collect()
+            lineage: log.info.lineage.clone(),
+            created_ms: log.info.created_ms,
+            last_timestamp_ms: log.info.last_timestamp_ms,
+            ..KnownLog::default()
+        });
+        let uploaded = self.uploads.known().filter(|log| match layout {
+            Some(layout) => layout.group_of(&log.name) == group,
+            None => route::group_of(&log.name, self.groups) == group,
+        });
+        committed
+            .chain(uploaded)
+            .filter(|log| !self.archive.manifest().excludes(&log.name))
+            .collect()
+    }
+
+    /// Before the first round, adds what earlier attempts have uploaded to [`known`](Self::known), and
+    /// returns its size. If there is any, the exports must not follow forks, and are good only for
+    /// that round.
+    pub async fn resume(&mut self) -> Result<u64> {
+        if self.point.header().round == 0 {
+            self.uploads = Uploads::load(&self.archive, self.chain()).await?;
+        }
+        Ok(self.uploads.raw_bytes())
     }
 
     /// When the last committed or idle round with all groups was requested.
@@ -133,14 +166,16 @@ impl Writer {
     /// The end of the previous chain, if it can be read. Damage there has an alarm of its own.
     pub(crate) async fn predecessor(&self) -> Result<Option<Point>> {
         let numbers = self.archive.chain_numbers().await?;
-        let Some(chain) = numbers.into_iter().filter(|n| *n < self.chain()).max() else {
-            return Ok(None);
-        };
         let loaded = async {
-            match self.archive.last_round(chain).await? {
-                0 => Ok(None),
-                last => self.archive.point(chain, last).await.map(Some),
+            // A chain may have been closed before its first round.
+            for chain in numbers.into_iter().rev() {
+                let last =
+                    if chain < self.chain() { self.archive.last_round(chain).await? } else { 0 };
+                if last > 0 {
+                    return self.archive.point(chain, last).await.map(Some);
+                }
             }
+            Ok(None)
         };
         match loaded.await {
             Err(Error::Damaged(_) | Error::NoSuchRound { .. }) => Ok(None),
@@ -190,19 +225,37 @@ impl Writer {
         Ok(Outcome::Idle)
     }
 
+    /// Stores the round's copy, and removes the notes of a first copy. The round stands without either.
+    async fn after_commit(&mut self, object: bytes::Bytes) {
+        let Header { chain, round, .. } = *self.point.header();
+        let store = &self.archive.store;
+        if let Err(error) = store.put(&layout::round_copy(chain, round), object).await {
+            tracing::warn!(%error, chain, round, "can't write the copy of a round");
+        }
+        self.uploads = Uploads::default();
+        if round == 1
+            && let Err(error) = store.delete_folder(&layout::uploads(chain)).await
+        {
+            tracing::warn!(%error, chain, "the notes of the first copy stay in the archive");
+        }
+    }
+
     /// Stores a checked round whose data is stored. False if its number is taken.
     pub(crate) async fn commit(&mut self, round: Round) -> Result<bool> {
         let name = layout::round(self.chain(), self.point.header().round + 1);
         let seal = move || (codec::seal(&round, codec::format_for(&round.logs)), round);
         let ((object, hash), round) = task::blocking(seal).await;
         if planted::is("round_overwritten") {
-            self.archive.store.put(&name, object).await?;
-        } else if !self.is_at_end().await? || !self.archive.store.create(&name, object).await? {
+            self.archive.store.put(&name, object.clone()).await?;
+        } else if !self.is_at_end().await?
+            || !self.archive.store.create(&name, object.clone()).await?
+        {
             return Ok(false);
         }
         self.point.apply(round, hash).expect("the draft has checked the round");
         self.current_ms = self.point.header().requested_ms;
         self.published_ms = self.current_ms;
+        self.after_commit(object).await;
         if self.point.header().ends_period {
             self.archive.write_index(&self.point).await;
         }
