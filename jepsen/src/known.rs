@@ -15,10 +15,7 @@ pub struct Known {
 }
 
 /// The list.
-pub const ALL: &[Known] = &[Known {
-    name: "archive-future-sticks",
-    what: "an archive keeps the time of an archiver whose clock was ahead",
-}];
+pub const ALL: &[Known] = &[];
 
 /// Records the result of the case with this name. `failure` is what it saw, or `None` if it passed.
 /// A case that goes wrong in any other way must report that under another name.

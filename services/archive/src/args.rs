@@ -6,7 +6,10 @@ use clap::{Args, Subcommand, builder::BoolishValueParser};
 use quorate_archive::{Archive, Store, StoreOptions};
 use quorate_kit::{exit::Failure, options::Global, output::units};
 
-use crate::store_args::{StoreArgs, failure};
+use crate::{
+    keep::Keep,
+    store_args::{StoreArgs, failure},
+};
 
 /// Back up logs to a folder or an S3 bucket.
 #[derive(Clone, Debug, Args)]
@@ -25,7 +28,10 @@ impl ArchiveArgs {
     /// Whether the command connects to nodes. The others must work when the cluster is gone.
     #[must_use]
     pub fn uses_cluster(&self) -> bool {
-        matches!(self.command, ArchiveCommand::Run(_) | ArchiveCommand::Forget(_))
+        matches!(
+            self.command,
+            ArchiveCommand::Run(_) | ArchiveCommand::Forget(_) | ArchiveCommand::Adopt(_)
+        )
     }
 
     /// Whether the command runs until it gets a signal, which it handles itself.
@@ -55,6 +61,23 @@ pub(crate) enum ArchiveCommand {
     AcceptGap(Location),
     /// Remove an archive's holds and alarms from the cluster
     Forget(ForgetArgs),
+    /// Let a restored or promoted cluster continue the archive of the one that it replaces
+    Adopt(AdoptArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Example:\n  \
+    quorate --profile new.toml archive adopt s3://backups/prod\n\n\
+    The next quorate archive run begins a new chain, and the earlier chains stay restorable and \
+    readable. The former cluster's archiver is refused from then on, so don't use this in a \
+    rehearsal. To undo it, let the former cluster adopt the archive.")]
+pub(crate) struct AdoptArgs {
+    /// Adopt it even if it was written in the last three minutes, or has logs or records that this
+    /// cluster lacks
+    #[arg(long)]
+    pub force: bool,
+    #[command(flatten)]
+    pub location: Location,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -69,7 +92,8 @@ pub(crate) enum ArchiveCommand {
     reads back each full copy, and everything else at least once a week. With --once it reads back \
     what it has written, and a share of the rest that depends on the time since the last run. \
     After damage, it begins a new chain.\n\n\
-    It needs the permissions read and configure, and access to archive the principals' rules.")]
+    It needs the permissions read and configure on its logs. The principals' rules need read on \
+    _quorate/audit, which read on * includes.")]
 pub(crate) struct RunArgs {
     /// The archive: a folder, or s3://BUCKET/PREFIX
     #[arg(long = "archive", visible_alias = "to", value_name = "URL")]
@@ -82,14 +106,22 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "PATTERN", env = "QUORATE_ARCHIVE_LOGS")]
     #[arg(value_delimiter = ',', default_value = "*")]
     pub logs: Vec<String>,
+    /// Leave out this log or topic, or the logs that match a pattern; can be repeated. A run without
+    /// an earlier exclusion begins a new chain
+    #[arg(long, value_name = "PATTERN", env = "QUORATE_ARCHIVE_EXCLUDE", value_delimiter = ',')]
+    pub exclude: Vec<String>,
+    /// Archive the hashes of the principals' tokens too, so that a restored cluster can accept them.
+    /// Needs the permission access
+    #[arg(long, env = "QUORATE_ARCHIVE_TOKENS", value_parser = BoolishValueParser::new())]
+    pub tokens: bool,
     /// Time between rounds
     #[arg(long, value_name = "TIME", env = "QUORATE_ARCHIVE_EVERY")]
     #[arg(value_parser = parse_every, default_value = "5s")]
     pub every: Duration,
-    /// Keep every moment of this period restorable, such as 30d, and delete older chains
+    /// Keep every moment of this period restorable, such as 30d, 6mo or 1y, and delete older chains
     /// [default: nothing is deleted]
-    #[arg(long, value_name = "TIME", env = "QUORATE_ARCHIVE_KEEP", value_parser = parse_keep)]
-    pub keep: Option<Duration>,
+    #[arg(long, value_name = "TIME", env = "QUORATE_ARCHIVE_KEEP")]
+    pub keep: Option<Keep>,
     /// How much each log may hold back from retention until it is archived; 0: nothing
     #[arg(long, value_name = "SIZE", env = "QUORATE_ARCHIVE_HOLD_BYTES")]
     #[arg(value_parser = units::parse_bytes_or_zero, default_value = "10GiB")]
@@ -117,7 +149,8 @@ pub(crate) struct RunArgs {
     Needs only the store. The exposure is what would be lost with the cluster: everything that was \
     acknowledged before that is in the archive, or in a listed gap. It compares the archiver's \
     clock with this machine's. While no log changes, it can be a minute more than the cluster \
-    shows. The exit code is 0 only if nothing needs attention.")]
+    shows. It reads a sample of the oldest data, and shows the last complete verification. \
+    The exit code is 0 only if nothing needs attention.")]
 pub(crate) struct StatusArgs {
     /// The largest exposure that needs no attention
     #[arg(long, value_name = "TIME", env = "QUORATE_ARCHIVE_ALARM_AFTER")]
@@ -137,6 +170,12 @@ pub(crate) struct Location {
     archive: Option<String>,
     #[command(flatten)]
     pub store: StoreArgs,
+}
+
+impl RunArgs {
+    pub fn period_to_keep(&self) -> Option<Duration> {
+        self.keep.map(|keep| keep.period)
+    }
 }
 
 impl Location {
@@ -191,22 +230,12 @@ fn parse_every(text: &str) -> Result<Duration, String> {
     if allowed.contains(&every) { Ok(every) } else { Err("use 10ms to 7d".into()) }
 }
 
-/// A plain number would mean seconds, and `--keep 30` would delete a month of history.
-fn parse_keep(text: &str) -> Result<Duration, String> {
-    if text.trim().parse::<f64>().is_ok() {
-        return Err("add a unit, as in 30d or 12h".into());
-    }
-    units::parse_duration(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn quantities_have_units_and_limits() {
-        assert_eq!(parse_keep("30d"), Ok(Duration::from_secs(30 * 86_400)));
-        assert!(parse_keep("30").is_err());
         assert_eq!(parse_every("2"), Ok(Duration::from_secs(2)));
         assert!(parse_every("1ms").is_err() && parse_every("8d").is_err());
     }

@@ -4,6 +4,15 @@ use std::time::Duration;
 
 use quorate_archive::Chain;
 
+/// A time that is further ahead comes from a wrong clock.
+pub const MAX_SKEW_MS: u64 = 5000;
+
+/// Whether a wrong clock has dated the chain's last round. Times never fall within a chain, so only
+/// a new one can have right times again.
+pub fn is_in_future(chain: &Chain, now_ms: u64) -> bool {
+    chain.last_ms > now_ms.saturating_add(MAX_SKEW_MS)
+}
+
 /// Whether the chain has its full copy, and no known damage.
 pub fn is_sound(chain: &Chain) -> bool {
     chain.last_round > 0 && chain.damaged.is_none()
@@ -16,7 +25,7 @@ fn is_whole(chain: &Chain) -> bool {
 
 /// Everything that was acknowledged before this time is in a sound chain.
 pub fn complete_until_ms(chains: &[Chain]) -> Option<u64> {
-    chains.iter().filter(|chain| is_whole(chain)).map(|chain| chain.current_ms).max()
+    chains.iter().rfind(|chain| is_whole(chain)).map(|chain| chain.current_ms)
 }
 
 /// Whether there is damage that no newer chain makes up for.
@@ -45,7 +54,13 @@ pub fn needs_new(chains: &[Chain], keep: Option<Duration>, now_ms: u64) -> bool 
 
 /// The chains before the newest one that covers the period to keep. So a sound chain always remains.
 pub fn expired(chains: &[Chain], keep: Option<Duration>, now_ms: u64) -> Vec<u64> {
-    let covering = keep.and_then(|keep| chains.iter().rposition(|c| covers(c, keep, now_ms)));
+    let Some(keep) = keep else { return Vec::new() };
+    // A clock that was behind makes a chain look older than the ones that it has replaced.
+    let is_recent = |chain: &Chain| {
+        now_ms.checked_sub(chain.last_ms).is_some_and(|age_ms| Duration::from_millis(age_ms) < keep)
+    };
+    let covering = (0..chains.len())
+        .rfind(|&at| covers(&chains[at], keep, now_ms) && !chains[..at].iter().any(is_recent));
     chains[..covering.unwrap_or(0)].iter().map(|chain| chain.number).collect()
 }
 
@@ -77,7 +92,7 @@ mod tests {
     #[test]
     fn chains_are_written_begun_and_deleted_as_the_period_to_keep_requires() {
         // The time is 100, and the last 10 ms are kept.
-        let table: [(&str, &[u64], bool, &[u64], bool); 12] = [
+        let table: [(&str, &[u64], bool, &[u64], bool); 14] = [
             // chains, written, needs a new one, expired, open damage
             ("", &[], true, &[], false),
             ("-", &[1], false, &[], false),
@@ -90,6 +105,8 @@ mod tests {
             ("5 50! -", &[3], false, &[], true),
             ("5 50! 95", &[3], false, &[], false),
             ("5 50! 80", &[3], true, &[1, 2], false),
+            ("95 5", &[2], true, &[], false),
+            ("200 80", &[2], true, &[1], false),
             ("5 200", &[2], false, &[], false),
         ];
         let keep = Some(Duration::from_millis(10));

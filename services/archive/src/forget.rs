@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_archive::Archive;
-use quorate_client::{Client, Consistency, Error, ErrorKind};
+use quorate_client::{Client, Consistency, Error, ErrorKind, copy::HoldNewLogsRequest};
 use quorate_kit::{
     exit::{Exit, Failure},
     listing::unavailable,
@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use crate::{
     args::{self, ForgetArgs},
+    groups,
     store_args::failure,
 };
 
@@ -27,15 +28,20 @@ struct Document<'a> {
 }
 
 pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
-    let name = name(args, global).await?;
+    let Forgotten { name, patterns } = identify(args, global).await?;
     let client = sdk::client(global)?;
+    // This goes first, or a new log could get a hold after its page was listed.
+    let ended = end_standing_holds(&client, &name, &patterns).await;
     let progress = Progress::counting(output, "logs");
     let (mut holds_removed, mut checked, mut token) = (0, 0, None::<String>);
     let missing = loop {
         let current = Consistency::linearizable();
         let page = client.list_available_logs("", 0, token.as_deref(), &current).await?;
         progress.reached(checked, checked + page.logs.len() as u64);
-        let removals = stream::iter(&page.logs).map(|log| remove_hold(&client, &log.name, &name));
+        let covered = page.logs.iter().filter(|log| {
+            patterns.iter().any(|pattern| quorate_proto::patterns::matches(pattern, &log.name))
+        });
+        let removals = stream::iter(covered).map(|log| remove_hold(&client, &log.name, &name));
         let removed: Vec<bool> = removals.buffer_unordered(CONCURRENCY).try_collect().await?;
         holds_removed += removed.into_iter().filter(|removed| *removed).count();
         checked += page.logs.len() as u64;
@@ -49,7 +55,10 @@ pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<E
         return Err(unavailable(&missing, "only the holds in the other groups are removed")
             .advise("run this again when quorate status shows a leader in every group"));
     }
-    client.report_archive(&name, None).await.map_err(|error| {
+    ended.map_err(|error| {
+        Failure::from(error).at("the holds are removed, but new logs would still get one")
+    })?;
+    client.report_archive_of(&name, &patterns, None).await.map_err(|error| {
         Failure::from(error).at("the holds are removed, but the archive's alarms are not")
     })?;
     output.answer(&Document { name: &name, holds_removed }, || {
@@ -61,16 +70,38 @@ pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<E
     Ok(Exit::Ok)
 }
 
-async fn name(args: &ForgetArgs, global: &Global) -> Result<String, Failure> {
+async fn end_standing_holds(client: &Client, name: &str, patterns: &[String]) -> Result<(), Error> {
+    let layout = groups::layout(client, patterns).await?;
+    let calls = (0..layout.groups()).map(|group| {
+        client.hold_new_logs(HoldNewLogsRequest {
+            group,
+            name: name.to_owned(),
+            patterns: patterns.to_vec(),
+            ..HoldNewLogsRequest::default()
+        })
+    });
+    let mut errors = futures::future::join_all(calls).await.into_iter().filter_map(Result::err);
+    // A group with nodes of an older release has none.
+    errors.find(|error| error.kind() != ErrorKind::Unsupported).map_or(Ok(()), Err)
+}
+
+/// The archive to forget. Without its store, it may have any log.
+struct Forgotten {
+    name: String,
+    patterns: Vec<String>,
+}
+
+async fn identify(args: &ForgetArgs, global: &Global) -> Result<Forgotten, Failure> {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let id = args.archive().strip_prefix("_archive.");
     if id.is_some_and(|id| id.len() == 8 && id.bytes().all(is_digit)) {
-        return Ok(args.archive().to_owned());
+        return Ok(Forgotten { name: args.archive().to_owned(), patterns: vec!["*".to_owned()] });
     }
     let archive = Archive::open(args::store(args.archive(), &args.store, global, false)?).await;
     let advice = "if the store is gone, give the archive's name, such as _archive.1a2b3c4d; the \
                   status page and quorate cursor list LOG show it";
-    Ok(archive.map_err(|error| failure(error).advise(advice))?.manifest().name())
+    let archive = archive.map_err(|error| failure(error).advise(advice))?;
+    Ok(Forgotten { name: archive.manifest().name(), patterns: archive.manifest().patterns.clone() })
 }
 
 /// Returns whether the log had the hold. Most have none, and a read costs less than a write.

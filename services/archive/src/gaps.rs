@@ -25,6 +25,10 @@ pub struct Gap {
     /// Exclusive.
     to_offset: u64,
     trimmed_on_request: bool,
+    /// All consumers of a queue had acknowledged the records.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    acknowledged: bool,
+    /// It needs no attention: an operator has accepted it, or it is intended.
     pub accepted: bool,
 }
 
@@ -35,15 +39,21 @@ impl Gap {
             from_offset: gap.from_offset,
             to_offset: gap.to_offset,
             trimmed_on_request: gap.trimmed_on_request,
-            accepted: gap.round <= accepted_through,
+            acknowledged: gap.acknowledged,
+            accepted: gap.is_intended() || gap.round <= accepted_through,
         }
+    }
+
+    /// The number of records, if users have dropped them on purpose.
+    pub fn intended_records(&self) -> Option<u64> {
+        (self.trimmed_on_request || self.acknowledged)
+            .then(|| self.to_offset.saturating_sub(self.from_offset))
     }
 }
 
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let cause = if self.trimmed_on_request { "on request" } else { "by retention" };
-        write!(f, "{}, trimmed {cause}", span(&self.log, self.from_offset, self.to_offset))
+        write!(f, "{}, trimmed by retention", span(&self.log, self.from_offset, self.to_offset))
     }
 }
 
@@ -86,7 +96,7 @@ pub async fn accept(args: &Location, global: &Global, output: Output) -> Result<
     for mut chain in archive.chains().await.map_err(failure)? {
         let point = last_point(&archive, &mut chain).await.map_err(failure)?;
         let gaps = point.iter().flat_map(Point::gaps);
-        let open = gaps.filter(|gap| gap.round > chain.accepted_through);
+        let open = gaps.filter(|gap| !gap.is_intended() && gap.round > chain.accepted_through);
         let before = accepted.len();
         accepted.extend(open.map(|gap| Gap::new(gap, chain.last_round)));
         // An archiver may still count the gaps of a chain that has become unreadable.

@@ -8,15 +8,18 @@
 //! | [`restore`] | copies logs from an archive, or from salvaged nodes, into a cluster |
 //! | `forget` | removes an archiver's holds and report from a cluster |
 //! | `groups` | a cluster's groups, some of which may be unavailable |
-//! | `chains` | which chains to write, begin and delete |
+//! | `chains`, `keep` | which chains to write, begin and delete |
+//! | `coverage` | patterns without a match |
 //!
 //! The format and the store are in the crate `quorate_archive`.
 
 mod args;
 mod chains;
+mod coverage;
 mod forget;
 mod gaps;
 mod groups;
+mod keep;
 pub mod restore;
 mod run;
 mod status;
@@ -51,6 +54,7 @@ pub fn run<'a>(
             ArchiveCommand::Status(args) => status::run(args, global, output).await,
             ArchiveCommand::Verify(args) => verify::run(args, global, output).await,
             ArchiveCommand::AcceptGap(args) => gaps::accept(args, global, output).await,
+            ArchiveCommand::Adopt(args) => run::adopt::run(args, global, output).await,
             ArchiveCommand::Forget(args) => forget::run(args, global, output).await,
         }
     })

@@ -1,8 +1,11 @@
 //! `quorate archive status`: what the store alone proves about an archive.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use quorate_archive::{Archive, Chain, Point, format::MissingGroup};
+use quorate_archive::{Archive, Chain, Error, Point, format::MissingGroup};
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -13,14 +16,15 @@ use serde::Serialize;
 
 use crate::{
     args::StatusArgs,
-    chains,
+    chains::{self, MAX_SKEW_MS},
+    coverage,
     gaps::{self, Gap},
     groups,
     store_args::{at_its_cluster, failure, printable},
 };
 
-/// If the archiver's clock is further ahead of this machine's, the exposure can't be trusted.
-const MAX_SKEW_MS: u64 = 5000;
+/// An archiver verifies a chain at least once a week, unless it has `--no-verify`.
+const MAX_UNVERIFIED_MS: u64 = 14 * 86_400_000;
 
 #[derive(Serialize)]
 struct Document {
@@ -28,6 +32,16 @@ struct Document {
     name: String,
     cluster_id: String,
     patterns: Vec<String>,
+    excluded: Vec<String>,
+    /// The newest copy has no known damage, and nothing shows that it can't be read.
+    restorable: bool,
+    /// Of the chain with that copy.
+    verified: Option<Verified>,
+    /// The number of archived principals.
+    principals: usize,
+    /// The archiver may not read them.
+    lacks_principals: bool,
+    has_tokens: bool,
     complete_until_ms: Option<u64>,
     exposure_ms: Option<u64>,
     max_exposure_ms: u64,
@@ -51,6 +65,16 @@ struct ChainView {
     from_ms: Option<u64>,
     until_ms: Option<u64>,
     damaged: bool,
+    /// Why it can't be read back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreadable: Option<String>,
+}
+
+/// A complete verification.
+#[derive(Serialize)]
+struct Verified {
+    completed_ms: u64,
+    through_round: u64,
 }
 
 impl From<&Chain> for ChainView {
@@ -62,6 +86,7 @@ impl From<&Chain> for ChainView {
             from_ms: time(chain.first_ms),
             until_ms: time(chain.last_ms.max(chain.current_ms)),
             damaged: chain.damaged.is_some(),
+            unreadable: None,
         }
     }
 }
@@ -72,6 +97,9 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
     let (mut logs, mut bytes, mut gaps) = (0, 0, Vec::new());
     let mut missing: Vec<MissingGroup> = Vec::new();
     let mut partial_topics = BTreeSet::new();
+    let mut newest = Point::default();
+    let mut verified = None;
+    let mut unreadable = BTreeMap::new();
     for chain in &mut chains {
         let point = gaps::last_point(&archive, chain).await.map_err(failure)?;
         let found = point.iter().flat_map(Point::gaps);
@@ -82,6 +110,15 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
             let infos = point.logs().map(|log| &log.info);
             partial_topics = patterns::all_divided(&archive.manifest().patterns, infos);
             bytes = point.logs().map(|log| log.info.total_bytes()).sum();
+            let last = archive.verification(chain.number).await.map_err(failure)?;
+            verified = (last.completed_ms > 0)
+                .then_some(Verified { completed_ms: last.completed_ms, through_round: last.round });
+            if chain.damaged.is_none()
+                && let Some(why) = obstacle(&archive, &point, last.failure).await
+            {
+                unreadable.insert(chain.number, why);
+            }
+            newest = point;
         }
     }
     let manifest = archive.manifest();
@@ -93,6 +130,14 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
         name: manifest.name(),
         cluster_id: manifest.cluster_id.clone(),
         patterns: manifest.patterns.clone(),
+        excluded: manifest.excluded.clone(),
+        restorable: complete_until_ms.is_some()
+            && !chains::has_open_damage(&chains)
+            && !unreadable.contains_key(&newest.header().chain),
+        verified,
+        principals: newest.principals().len(),
+        lacks_principals: newest.header().lacks_principals,
+        has_tokens: newest.header().has_tokens,
         complete_until_ms,
         exposure_ms: complete_until_ms.map(|until| units::now_ms().saturating_sub(until)),
         max_exposure_ms: u64::try_from(args.alarm_after.as_millis()).unwrap_or(u64::MAX),
@@ -100,7 +145,13 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
         bytes,
         missing_groups: missing.iter().map(|missing| missing.group).collect(),
         partial_topics,
-        chains: chains.iter().map(ChainView::from).collect(),
+        chains: chains
+            .iter()
+            .map(|chain| ChainView {
+                unreadable: unreadable.remove(&chain.number),
+                ..ChainView::from(chain)
+            })
+            .collect(),
         gaps,
         damage: chains.iter().filter_map(damage).collect(),
         attention: Vec::new(),
@@ -110,8 +161,28 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
         let status = at_its_cluster(&archive, "status");
         format!("In the last round, {}. See {status}.", groups::describe(missing))
     }));
+    let names: Vec<&str> = newest.logs().map(|log| log.info.name.as_str()).collect();
+    if newest.header().round > 0
+        && missing.is_empty()
+        && let Some(unmatched) = coverage::unmatched(&manifest.patterns, &names)
+    {
+        document.attention.push(format!(
+            "No log in the last round matches {unmatched}. If --logs was mistyped, begin a new \
+             archive with the right patterns."
+        ));
+    }
     output.answer(&document, || text(&document, output.color))?;
     Ok(if document.attention.is_empty() { Exit::Ok } else { Exit::Refused })
+}
+
+/// Why a point's chain can't be read, now or according to the `recorded` failure of a verification.
+async fn obstacle(archive: &Archive, point: &Point, recorded: String) -> Option<String> {
+    match archive.probe(point).await {
+        Ok(()) => Some(recorded).filter(|why| !why.is_empty()),
+        // An archiver has deleted the chain meanwhile.
+        Err(Error::NoSuchRound { .. }) => None,
+        Err(error) => Some(error.to_string()),
+    }
 }
 
 fn attention(
@@ -157,6 +228,32 @@ fn attention(
     {
         found.push(format!("Topics are incomplete: {what}; {}.", advice.unwrap_or_default()));
     }
+    for view in &document.chains {
+        if let Some(why) = &view.unreadable {
+            found.push(format!(
+                "Chain {} can't be read back: {why}. Once that is fixed, run {}",
+                view.chain,
+                command("verify")
+            ));
+        }
+    }
+    let verified_ms = document.verified.as_ref().map_or(0, |verified| verified.completed_ms);
+    let is_overdue = |chain: &Chain| {
+        chain.last_ms.max(chain.current_ms).saturating_sub(verified_ms.max(chain.first_ms))
+            > MAX_UNVERIFIED_MS
+    };
+    if chains.iter().rfind(|chain| chains::is_sound(chain)).is_some_and(is_overdue) {
+        found
+            .push(format!("No verification was completed in two weeks. Run {}", command("verify")));
+    }
+    // An archive of a few logs isn't meant to bring a cluster back.
+    if document.lacks_principals && document.patterns.iter().any(|pattern| pattern == "*") {
+        found.push(
+            "The principals are not archived. The archiver needs read on _quorate/audit; with \
+             --tokens or nodes before release 0.9.0, it needs access."
+                .into(),
+        );
+    }
     found
 }
 
@@ -171,20 +268,51 @@ fn text(document: &Document, color: bool) -> String {
         None => "everything: there is no complete, undamaged copy".to_owned(),
     };
     let (logs, bytes) = (units::grouped(document.logs as u64), units::bytes(document.bytes));
+    let mut patterns = document.patterns.join(" ");
+    if !document.excluded.is_empty() {
+        patterns += &format!(", except {}", document.excluded.join(" "));
+    }
+    let principals = match document.principals {
+        0 if document.lacks_principals => "none: the archiver may not read them".to_owned(),
+        0 => "none".to_owned(),
+        count if document.lacks_principals => {
+            format!("{count}, but the archiver may not update them")
+        }
+        count if document.has_tokens => format!("{count}, with their tokens"),
+        count => format!("{count}, without their tokens"),
+    };
+    let verified = match &document.verified {
+        Some(last) => {
+            format!("{}, through round {}", units::timestamp(last.completed_ms), last.through_round)
+        }
+        None => "never completely".to_owned(),
+    };
     let facts = [
         ("archive", document.location.clone()),
         ("name", document.name.clone()),
         ("cluster", document.cluster_id.clone()),
-        ("patterns", document.patterns.join(" ")),
+        ("patterns", patterns),
         ("logs", format!("{logs}, with {bytes}")),
+        ("principals", principals),
+        ("restorable", if document.restorable { "yes" } else { "not in full" }.to_owned()),
+        ("verified", verified),
         ("exposure", exposure),
     ];
-    let mut text = facts.map(|(name, value)| format!("{name:10}{}\n", printable(&value))).concat();
+    let mut text = facts.map(|(name, value)| format!("{name:12}{}\n", printable(&value))).concat();
     if !document.chains.is_empty() {
         text += &format!("\n{}", table(&document.chains).render(color));
     }
-    if !document.gaps.is_empty() {
-        let mut gaps: Vec<&Gap> = document.gaps.iter().collect();
+    let intended: u64 = document.gaps.iter().filter_map(Gap::intended_records).sum();
+    if intended > 0 {
+        text += &format!(
+            "\nRecords that were acknowledged in a queue or trimmed on request before they were \
+             archived: {}. --output json lists them.\n",
+            units::grouped(intended)
+        );
+    }
+    let mut gaps: Vec<&Gap> =
+        document.gaps.iter().filter(|gap| gap.intended_records().is_none()).collect();
+    if !gaps.is_empty() {
         gaps.sort_by_key(|gap| gap.accepted);
         let line = |gap: &Gap| format!("{gap}{}", if gap.accepted { " (accepted)" } else { "" });
         text += &format!("\nGaps:\n{}", gaps::lines(gaps.into_iter().map(line)));
@@ -208,6 +336,7 @@ fn table(chains: &[ChainView]) -> Table {
     for chain in chains {
         let state = match chain {
             ChainView { damaged: true, .. } => "damaged",
+            ChainView { unreadable: Some(_), .. } => "unreadable",
             ChainView { rounds: 0, .. } => "incomplete",
             _ => "ok",
         };

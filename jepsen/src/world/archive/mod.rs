@@ -36,9 +36,6 @@ const ALARM_AFTER: Duration = Duration::from_secs(10);
 
 const POLL: Duration = Duration::from_millis(50);
 
-/// A known failure: one round with a clock that is ahead dates all later ones of its chain.
-pub const FUTURE_STICKS: &str = "archive-future-sticks";
-
 /// The time on the runner's wall clock, which no fault changes.
 #[must_use]
 pub fn now_ms() -> u64 {
@@ -206,24 +203,7 @@ impl Archive {
         !clocks.any(super::clock::Clock::was_wrong)
     }
 
-    /// The chains with a round that a wrong clock has dated after the present.
-    pub fn future_chains(&self) -> Result<BTreeSet<u64>> {
-        let claims = self.claims()?;
-        let now_ms = now_ms();
-        let ahead = claims.iter().filter(|claim| claim.stored && claim.complete_until_ms > now_ms);
-        Ok(ahead.map(|claim| claim.chain).collect())
-    }
-
-    /// Whether a chain that was replaced has a later date than the last round of its successor.
-    pub fn is_outranked(&self) -> Result<bool> {
-        let mut claims = self.claims()?;
-        claims.retain(|claim| claim.stored);
-        let Some(last) = claims.last() else { return Ok(false) };
-        let mut older = claims.iter().filter(|claim| claim.chain < last.chain);
-        Ok(older.any(|claim| claim.complete_until_ms > last.complete_until_ms))
-    }
-
-    /// The chain that gets the rounds. Only damage begins another one.
+    /// The chain that gets the rounds. Only damage or a wrong clock begins another one.
     #[must_use]
     pub fn chain(&self) -> u64 {
         self.state.lock().damaged_chains + 1

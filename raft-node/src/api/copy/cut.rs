@@ -40,6 +40,7 @@ const MAX_KEY_BYTES: usize = 16 << 20;
 pub(super) struct Known {
     group: GroupId,
     patterns: Vec<Logs>,
+    excluded: Vec<Logs>,
     logs: BTreeMap<LogName, KnownState>,
     /// The caller is a link's runner.
     for_link: bool,
@@ -77,16 +78,19 @@ impl Known {
             patterns,
             for_link,
             follows_forks,
-            key_bytes: 0,
+            key_bytes: 0, excluded: Vec::new(),
             journal,
             logs: BTreeMap::new(),
             applied: None,
         }
     }
 
+pub(super) fn excluding(self, excluded: Vec<Logs>) -> Self { Self { excluded, ..self } }
+
     fn matches(&self, name: &LogName) -> bool {
         self.patterns.iter().any(|pattern| pattern.contain(name.as_str()))
             && !(self.for_link && name.as_str() == AUDIT_LOG)
+&& !self.excluded.iter().any(|pattern| pattern.contain(name.as_str()))
             && !self.stays_here(name)
     }
 

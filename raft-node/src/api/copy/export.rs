@@ -87,6 +87,15 @@ fn patterns(open: &Open) -> Result<Vec<Logs>, ApiError> {
     parsed.collect::<Result<_, _>>().map_err(|why| ApiError::invalid(why.to_string()))
 }
 
+fn excluded(open: &Open) -> Result<Vec<Logs>, ApiError> {
+let limit = if open.link.is_some() { 0 } else { MAX_PATTERNS };
+if open.excluded.len() > limit {
+return Err(ApiError::invalid(format!("this export can exclude at most {limit} patterns")));
+}
+let parsed = open.excluded.iter().map(|pattern| Logs::parse(pattern));
+parsed.collect::<Result<_, _>>().map_err(|why| ApiError::invalid(why.to_string()))
+}
+
 fn link(open: &Open) -> Result<Option<LinkKey>, ApiError> {
     match &open.link {
         Some(link) if link.patterns != open.patterns => {
@@ -122,7 +131,7 @@ impl Export {
         let replica = self.context.replicas.get(group)?;
         let journal = replica.group().recent().journal();
         let mut known =
-            Known::new(group, patterns(&open)?, link.is_some(), open.follows_forks, journal);
+            Known::new(group, patterns(&open)?, link.is_some(), open.follows_forks, journal).excluding(excluded(&open)?);
         let opened = self.open(&open, link.as_ref()).await?;
         let layout = opened.layout();
         self.send(&open, ExportResponse { opened: Some(opened), ..Default::default() }).await?;

@@ -12,12 +12,13 @@ use quorate_kit::{options::Global, output::Output};
 use tokio::sync::{Notify, watch};
 
 use super::{
+    clock::Clock,
     holds::Holds,
     problem::{Problem, Trouble, warn},
     report::Exposure,
     timing::Timing,
 };
-use crate::args::RunArgs;
+use crate::{args::RunArgs, chains};
 
 pub struct Archiver {
     /// With the archive's patterns, which may have been extended to whole topics.
@@ -31,6 +32,7 @@ pub struct Archiver {
     pub name: String,
     /// For everything but batches.
     pub client: Client,
+    pub clock: Clock,
     /// The size of the logs at the start.
     pub bytes_at_start: u64,
     /// The time between the archive's last round and the start.
@@ -38,13 +40,19 @@ pub struct Archiver {
 
     /// The last listing, with the rounds and the damage since then.
     pub chains: watch::Sender<Vec<Chain>>,
-    /// For each chain, the round of each gap, in ascending order.
+    /// For each chain, the round of each unintended gap, in ascending order.
     pub gaps: RefCell<BTreeMap<u64, Vec<u64>>>,
     pub exposure: Cell<Exposure>,
     /// The groups that the last round lacked.
     pub missing_groups: RefCell<Vec<u32>>,
     pub holds: RefCell<Holds>,
     pub principals: RefCell<Option<GetAccessResponse>>,
+    /// The cluster refuses to show the principals.
+    pub lacks_principals: Cell<bool>,
+    /// Verification keeps failing.
+    pub unverified: Cell<bool>,
+    /// The chains whose damage the store has shown. `archive verify` may acquit them.
+    pub marked: RefCell<BTreeSet<u64>>,
     pub holds_changed: Notify,
     pub damage_found: Notify,
     /// The topics that are archived in part.
@@ -56,6 +64,13 @@ pub struct Archiver {
 impl Archiver {
     pub fn chains(&self) -> Vec<Chain> {
         self.chains.borrow().clone()
+    }
+
+    /// The chains that get rounds.
+    pub fn written(&self) -> Vec<u64> {
+        let mut written = chains::written(&self.chains.borrow());
+        written.retain(|chain| !self.archive.manifest().is_closed(*chain));
+        written
     }
 
     pub fn trouble(&self, step: &'static str) -> Trouble {
@@ -74,7 +89,7 @@ impl Archiver {
         });
         let mut gaps = self.gaps.borrow_mut();
         let rounds = gaps.entry(number).or_default();
-        let new = point.gaps().iter().skip(rounds.len());
+        let new = point.gaps().iter().filter(|gap| !gap.is_intended()).skip(rounds.len());
         rounds.extend(new.map(|gap| gap.round));
     }
 
@@ -93,7 +108,9 @@ impl Archiver {
         warn(self.output, &format!("chain {} is damaged: {damage}", damage.chain));
         self.change_chain(damage.chain, |chain| chain.damaged = Some(damage.to_string()));
         self.damage_found.notify_one();
-        Ok(self.archive.mark_damaged(damage).await?)
+        self.archive.mark_damaged(damage).await?;
+        self.marked.borrow_mut().insert(damage.chain);
+        Ok(())
     }
 
     pub fn forget_chain(&self, number: u64) {

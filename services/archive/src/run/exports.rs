@@ -9,7 +9,7 @@ use futures::{
     StreamExt,
     stream::{self, LocalBoxStream},
 };
-use quorate_archive::{Archive, Error};
+use quorate_archive::{Archive, Error, format::Header};
 use quorate_client::{Client, ErrorKind, copy::Export};
 use quorate_kit::{exit::Failure, output::units};
 use quorate_proto::{
@@ -66,16 +66,23 @@ pub struct Changes {
 }
 
 impl Exports {
-    /// `positions` are those of the last round, by group, or none. `known` returns the logs of a
-    /// group that the caller has. Once a group has answered, it waits for the others for at most
-    /// half of the client's timeout.
+    /// Exports whose first cut has all logs.
+    pub async fn without_past(client: &Client, patterns: &[String]) -> Result<Self, Problem> {
+        let open = Open { patterns: patterns.to_vec(), ..Open::default() };
+        Self::open(client, open, &Header::default(), |_, _| Vec::new()).await
+    }
+
+    /// `common` is what all groups are opened with, and `last` the round that they must continue.
+    /// `known` returns the logs of a group that the caller has. Once a group has answered, it waits
+    /// for the others for at most half of the client's timeout.
     pub async fn open(
         client: &Client,
-        patterns: &[String],
-        positions: &[CutEnd],
+        common: Open,
+        last: &Header,
         known: impl Fn(u32, Option<Layout>) -> Vec<KnownLog>,
     ) -> Result<Self, Problem> {
-        let layout = groups::layout(client, patterns).await?;
+        let layout = groups::layout(client, &common.patterns).await?;
+        let positions = &last.positions;
         let mut this = Self {
             client: client.clone(),
             layout,
@@ -86,7 +93,8 @@ impl Exports {
         };
         for group in 0..layout.groups() {
             let log_index = positions.get(group as usize).map_or(0, |end| end.log_index);
-            let open = Open { group, patterns: patterns.to_vec(), log_index, ..Open::default() };
+            let history = last.history.iter().find(|point| point.group == group).copied();
+            let open = Open { group, log_index, history, ..common.clone() };
             this.attempt(Request { open, known: known(group, Some(layout)) }, Duration::ZERO);
         }
         let first = this.attempts.join_next().await.expect("a cluster has a group");
@@ -225,9 +233,8 @@ async fn next(
     timeout: Duration,
 ) -> Result<Option<((u32, ExportResponse), Option<&mut Export>)>, Problem> {
     let Some(export) = export else { return Ok(None) };
-    let response = tokio::time::timeout(timeout, export.next()).await;
-    let response = response.map_err(|_| Problem::Stalled(timeout))?;
-    let response = response.map_err(|error| match error.kind() {
+    let response = export.next_within(timeout).await.map_err(|error| match error.kind() {
+        ErrorKind::Deadline => Problem::Stalled(timeout),
         ErrorKind::Corrupt => Problem::Unreadable(group, error),
         _ => Problem::Cluster(error),
     })?;

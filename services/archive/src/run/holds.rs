@@ -16,14 +16,15 @@ use quorate_proto::v1::LogInfo;
 use super::{
     archiver::Archiver,
     exports::{Changes, Exports},
-    problem::{Problem, Trouble},
+    problem::{Problem, Trouble, warn},
+    standing::StandingHolds,
 };
 use crate::groups::Missing;
 
 /// Calls in flight. They share the leader's writes, so thousands of holds move in a second.
 const CONCURRENCY: usize = 64;
 
-/// The longest time before a new log gets its hold.
+/// The longest time before a log gets its hold if its retention is set after its creation.
 const WATCH_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +43,8 @@ pub struct Holds {
     archived: BTreeMap<String, (u64, u64)>,
     /// The logs whose cursor may differ from that.
     due: BTreeSet<String>,
+    /// The wanted logs that are a mirror's copies.
+    copies: BTreeSet<String>,
     /// The groups that the watcher can't see. Their holds stay as they are.
     unseen: Missing,
 }
@@ -51,11 +54,6 @@ impl Holds {
     pub fn after<'a>(logs: impl Iterator<Item = &'a LogInfo>) -> Self {
         let held = logs.filter(|log| log.retention.is_some());
         Self { due: held.map(|log| log.name.clone()).collect(), ..Self::default() }
-    }
-
-    /// The number of logs that should have a hold.
-    pub fn count(&self) -> usize {
-        self.wanted.len()
     }
 
     /// The archive has the log up to its end.
@@ -70,6 +68,10 @@ impl Holds {
 
     /// The cluster has the log.
     fn seen(&mut self, log: &LogInfo) {
+        match log.retention.is_some() && !log.mirror.is_empty() {
+            true => self.copies.insert(log.name.clone()),
+            false => self.copies.remove(&log.name),
+        };
         let before = self.hold(&log.name);
         match log.retention {
             Some(_) => self.wanted.insert(log.name.clone(), log.incarnation),
@@ -81,6 +83,7 @@ impl Holds {
     /// The cursor was deleted with its log.
     fn deleted(&mut self, name: &str, incarnation: u64) {
         self.wanted.remove(name);
+        self.copies.remove(name);
         self.due.remove(name);
         if self.archived.get(name).is_some_and(|(archived, _)| *archived == incarnation) {
             self.archived.remove(name);
@@ -123,6 +126,7 @@ impl Watcher {
     pub fn new(archiver: &Archiver, exports: Exports, present: &Changes) -> Self {
         let trouble = archiver.trouble("look for new logs to hold");
         if archiver.args.hold_bytes == 0 {
+            archiver.holds.borrow_mut().unseen = present.missing.clone();
             return Self { exports: None, trouble };
         }
         note(archiver, present);
@@ -151,9 +155,7 @@ impl Watcher {
         let is_new = self.exports.is_none();
         let mut exports = match self.exports.take() {
             Some(exports) => exports,
-            None => {
-                Exports::open(&archiver.client, &archiver.args.logs, &[], |_, _| Vec::new()).await?
-            }
+            None => Exports::without_past(&archiver.client, &archiver.args.logs).await?,
         };
         exports.include_returned(&archiver.archive)?;
         let changes = exports.changes().await?;
@@ -170,7 +172,9 @@ fn note(archiver: &Archiver, changes: &Changes) {
     let mut holds = archiver.holds.borrow_mut();
     holds.unseen = changes.missing.clone();
     changes.deleted.iter().for_each(|(name, incarnation)| holds.deleted(name, *incarnation));
-    changes.logs.iter().for_each(|log| holds.seen(log));
+    let covered =
+        changes.logs.iter().filter(|log| !archiver.archive.manifest().excludes(&log.name));
+    covered.for_each(|log| holds.seen(log));
     archiver.holds_changed.notify_one();
 }
 
@@ -178,11 +182,26 @@ fn note(archiver: &Archiver, changes: &Changes) {
 pub struct Placer<'a> {
     archiver: &'a Archiver,
     trouble: Trouble,
+    standing: StandingHolds,
+    has_warned_of_copies: bool,
 }
 
 impl<'a> Placer<'a> {
     pub fn new(archiver: &'a Archiver) -> Self {
-        Self { archiver, trouble: archiver.trouble("hold records until they are archived") }
+        Self {
+            archiver,
+            trouble: archiver.trouble("hold records until they are archived"),
+            standing: StandingHolds::default(),
+            has_warned_of_copies: false,
+        }
+    }
+
+    /// The number of logs whose holds are in place, and have an effect.
+    pub fn held(&self) -> usize {
+        let holds = self.archiver.holds.borrow();
+        let is_ignored =
+            |log: &String| self.standing.is_cluster_too_old() && holds.copies.contains(log);
+        holds.wanted.keys().filter(|log| !holds.due.contains(*log) && !is_ignored(log)).count()
     }
 
     pub async fn keep_placing(&mut self) -> Infallible {
@@ -200,8 +219,19 @@ impl<'a> Placer<'a> {
         let due = archiver.holds.borrow().due.clone();
         let calls = stream::iter(&due).map(|log| place(archiver, log));
         let first_error = |all: Result<(), Error>, one| future::ready(all.and(one));
-        let placed = calls.buffer_unordered(CONCURRENCY).fold(Ok(()), first_error).await;
-        self.trouble.check(placed.map_err(Problem::from))
+        let placed = calls.buffer_unordered(CONCURRENCY).fold(Ok(()), first_error);
+        let unseen = archiver.holds.borrow().unseen.clone();
+        let (placed, standing) = future::join(placed, self.standing.place(archiver, &unseen)).await;
+        let has_copies = !archiver.holds.borrow().copies.is_empty();
+        if has_copies
+            && self.standing.is_cluster_too_old()
+            && !std::mem::replace(&mut self.has_warned_of_copies, true)
+        {
+            let text = "a mirror's copies are not held until all nodes run release 0.9.0, so the \
+                        source's trims may become gaps";
+            warn(archiver.output, text);
+        }
+        self.trouble.check(placed.and(standing).map_err(Problem::from))
     }
 }
 
@@ -222,7 +252,7 @@ async fn place(archiver: &Archiver, log: &str) -> Result<(), Error> {
     if let Err(error) = placed {
         match error.kind() {
             // The watcher will see the log's successor, if there is one.
-            ErrorKind::LogNotFound | ErrorKind::LogRecreated | ErrorKind::ReadOnly => {}
+            ErrorKind::LogNotFound | ErrorKind::LogRecreated => {}
             // An archiver without holds needs no permission for them.
             ErrorKind::NotAllowed if args.hold_bytes == 0 => {}
             _ => return Err(error),

@@ -2,11 +2,13 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `start`, `archiver` | the checks at the start, and the state that the parts below share |
+//! | `start`, `cautions`, `archiver` | the checks at the start, and the state that the parts below share |
 //! | `exports`, `rounds` | cuts of the cluster's groups, and storing them in a chain |
 //! | `unreadable` | the groups that are left out because of damage |
 //! | `topics` | extending the patterns to whole topics |
-//! | `holds` | the cursors that keep records until they are archived |
+//! | `clock` | the time of rounds |
+//! | `adopt` | the command that hands an archive to another cluster |
+//! | `holds`, `standing` | the cursors that keep records until they are archived |
 //! | `report` | the exposure, and telling the cluster about it |
 //! | `upkeep` | beginning and deleting chains |
 //! | `scrub` | reading back what is stored |
@@ -17,7 +19,10 @@
 //! The parts are loops in one task. None waits for another, so a store that hangs stops neither
 //! reports nor new holds.
 
+pub mod adopt;
 mod archiver;
+mod cautions;
+mod clock;
 mod exports;
 mod holds;
 mod once;
@@ -26,6 +31,7 @@ mod problem;
 mod report;
 mod rounds;
 mod scrub;
+mod standing;
 mod start;
 mod timing;
 mod topics;
@@ -43,7 +49,7 @@ use self::{problem::Trouble, timing::Timing};
 use crate::args::{self, RunArgs};
 
 pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
-    let timing = Timing::new(args.every, args.alarm_after, args.keep, args.once)?;
+    let timing = Timing::new(args.every, args.alarm_after, args.period_to_keep(), args.once)?;
     let store = args::store(&args.to, &args.store, global, args.single_writer)?;
     if args.once {
         loop {
@@ -110,6 +116,7 @@ async fn serve(
         failure = rounds => Some(failure),
         failure = upkeep::keep_up(&archiver) => Some(failure),
         never = watcher.keep_watching(&archiver) => match never {},
+        never = clock::keep_checking(&archiver) => match never {},
         never = placer.keep_placing() => match never {},
         never = reporter.keep_reporting() => match never {},
         never = scrub::keep_verifying(&archiver), if !args.no_verify => match never {},

@@ -13,7 +13,7 @@ use super::{
     problem::{Problem, warn},
     report::Reporter,
     rounds::{Rounds, counted, incomplete},
-    scrub::Scrub,
+    scrub::{self, Scrub},
     upkeep,
 };
 use crate::chains;
@@ -33,7 +33,7 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
         watcher.look(archiver).await;
         let are_placed = placer.place_all().await;
         reporter.report().await;
-        let held = archiver.holds.borrow().count() as u64;
+        let held = placer.held() as u64;
         if held > 0 && are_placed {
             archiver.output.note(&format!(
                 "Until the next run, new records of {} are held back from retention, up to {} for \
@@ -60,7 +60,7 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
 async fn work(archiver: &Archiver) -> Result<(), Problem> {
     principals::Reader::new(archiver).read().await;
     let earlier = archiver.chains();
-    for chain in chains::written(&earlier) {
+    for chain in archiver.written() {
         store(archiver, chain).await?;
     }
     if !archiver.args.no_verify {
@@ -68,8 +68,13 @@ async fn work(archiver: &Archiver) -> Result<(), Problem> {
         let is_sound =
             |number| archiver.chains().iter().any(|c| c.number == number && chains::is_sound(c));
         for chain in earlier.iter().filter(|chain| chain.last_round > 0 && is_sound(chain.number)) {
-            scrub.sweep(chain, archiver.downtime).await?;
+            if let Err(problem) = scrub.sweep(chain, archiver.downtime).await {
+                return Err(scrub::record_failure(archiver, chain.number, problem).await);
+            }
         }
+    }
+    if !archiver.args.no_verify {
+        archiver.unverified.set(false);
     }
     // A full store can't take a new chain until an old one is deleted.
     upkeep::delete_expired(archiver).await?;
@@ -105,7 +110,10 @@ async fn store(archiver: &Archiver, chain: u64) -> Result<(), Problem> {
     drop(rounds);
     if round.stored && !archiver.args.no_verify {
         let mut scrub = Scrub::new(archiver, Progress::bytes(archiver.output, None));
-        let is_intact = scrub.verify(chain, round.round - 1, round.round, round.round == 1).await?;
+        let is_intact = match scrub.verify_round(chain, round.round).await {
+            Ok(is_intact) => is_intact,
+            Err(problem) => return Err(scrub::record_failure(archiver, chain, problem).await),
+        };
         let bytes = units::bytes(scrub.bytes);
         drop(scrub);
         if is_intact {

@@ -63,6 +63,7 @@ struct Standing {
     rounds: u64,
     gaps: u64,
     damaged: bool,
+    unverified: bool,
     partial_topics: u64,
 }
 
@@ -73,6 +74,7 @@ impl Standing {
             exposure: exposure.at(now),
             limit: archiver.timing.limit.map(|limit| limit.saturating_add(exposure.grace)),
             rounds: exposure.rounds,
+            unverified: archiver.unverified.get(),
             gaps: archiver.open_gaps(),
             damaged: chains::has_open_damage(&archiver.chains.borrow()),
             partial_topics: archiver.partial_topics.borrow().len() as u64,
@@ -86,8 +88,15 @@ impl Standing {
 
     /// Whether to report this, `age` after `last`.
     fn is_due(&self, last: &Self, age: Duration, interval: Duration) -> bool {
-        let alarms =
-            |of: &Self| (of.gaps, of.damaged, of.partial_topics, of.is_late_after(Duration::ZERO));
+        let alarms = |of: &Self| {
+            (
+                of.gaps,
+                of.damaged,
+                of.unverified,
+                of.partial_topics,
+                of.is_late_after(Duration::ZERO),
+            )
+        };
         // The cluster extrapolates from the last report, and would raise a false alarm.
         let has_caught_up =
             self.rounds > last.rounds && (last.rounds == 0 || last.is_late_after(interval));
@@ -122,7 +131,7 @@ impl<'a> Reporter<'a> {
 
     /// Returns whether it succeeded.
     pub async fn report(&mut self) -> bool {
-        let Archiver { client, name, archive, .. } = self.archiver;
+        let Archiver { client, name, archive, args, .. } = self.archiver;
         let now = Instant::now();
         let standing = Standing::of(self.archiver, now);
         let mut location = archive.location().to_owned();
@@ -136,8 +145,10 @@ impl<'a> Reporter<'a> {
             gaps: standing.gaps,
             damaged: standing.damaged,
             partial_topics: standing.partial_topics,
+            unverified: standing.unverified,
+            holds_nothing: args.hold_bytes == 0,
         };
-        let sent = client.report_archive(name, Some(report)).await;
+        let sent = client.report_archive_of(name, &args.logs, Some(report)).await;
         self.last = (sent.is_ok() && now.elapsed() < SLOW).then_some((now, standing));
         self.trouble.check(sent.map_err(explained))
     }
@@ -149,8 +160,8 @@ fn explained(error: Error) -> Problem {
         return error.into();
     }
     Problem::from(Failure::refused(format!(
-        "{}. Archiving continues, but no alarm will show if it stops. Alarms belong to the whole \
-         cluster, so an administrator must give this principal --allow 'configure:*'",
+        "{}. Archiving continues, but no alarm will show if it stops. That takes configure on \
+         the archive's patterns, or with nodes before release 0.9.0, --allow 'configure:*'",
         error.message()
     )))
 }

@@ -7,14 +7,14 @@ use std::{
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use quorate_archive::{Committed, Draft, Error, Outcome, Writer, planted};
-use quorate_client::Client;
+use quorate_client::{Client, ErrorKind};
 use quorate_kit::{
     exit::Failure,
     listing::unavailable,
     output::{json_text, progress::Progress, units},
     sdk,
 };
-use quorate_proto::{groups::name_groups, v1::LogInfo};
+use quorate_proto::{copy::v1::Open, groups::name_groups, v1::LogInfo};
 use serde::Serialize;
 use tokio::time::MissedTickBehavior;
 
@@ -26,10 +26,7 @@ use super::{
     topics,
     unreadable::Unreadable,
 };
-use crate::{
-    chains,
-    gaps::{self, Gap},
-};
+use crate::gaps::{self, Gap};
 
 /// How often a long round says how far it is, for logs, which have no progress bar.
 const NOTE_EVERY: Duration = Duration::from_secs(30);
@@ -56,7 +53,8 @@ pub async fn write_chains(archiver: &Archiver) -> Failure {
     let mut running = BTreeSet::new();
     let mut writers = FuturesUnordered::new();
     loop {
-        let written = chains::written(&changes.borrow_and_update());
+        changes.mark_unchanged();
+        let written = archiver.written();
         for chain in written.into_iter().filter(|chain| running.insert(*chain)) {
             writers.push(async move { write_chain(archiver, chain).await.map(|()| chain) });
         }
@@ -78,7 +76,7 @@ async fn write_chain(archiver: &Archiver, chain: u64) -> Result<(), Failure> {
     schedule.set_missed_tick_behavior(MissedTickBehavior::Skip);
     schedule.tick().await;
     let mut has_lost = false;
-    while chains::written(&archiver.chains()).contains(&chain) {
+    while archiver.written().contains(&chain) {
         match rounds.take().await {
             Ok(round) => {
                 trouble.succeeded();
@@ -112,6 +110,10 @@ pub struct Rounds<'a> {
     /// When the store was last told how current the chain is.
     last_write: Option<Instant>,
     unreadable: Unreadable,
+    /// What the exports leave out because an interrupted first copy has stored it.
+    resumed_bytes: u64,
+    /// False once the cluster has turned out not to continue those records.
+    may_resume: bool,
 }
 
 impl<'a> Rounds<'a> {
@@ -125,6 +127,8 @@ impl<'a> Rounds<'a> {
             exports: None,
             last_write: None,
             unreadable: Unreadable::default(),
+            resumed_bytes: 0,
+            may_resume: true,
         })
     }
 
@@ -139,6 +143,11 @@ impl<'a> Rounds<'a> {
                         let why = Failure::from(error);
                         warn(self.archiver.output, &format!("can't archive group {group}: {why}"));
                     }
+                }
+                Err(problem) if self.resumed_bytes > 0 && is_mismatch(&problem) => {
+                    self.may_resume = false;
+                    self.resumed_bytes = 0;
+                    self.writer = None;
                 }
                 result => return result,
             }
@@ -159,7 +168,12 @@ impl<'a> Rounds<'a> {
         let writer = self.writer.as_mut().expect("opened above");
         let mut exports = match self.exports.take() {
             Some(exports) => exports,
-            None => open_exports(archiver, &self.client, writer).await?,
+            None => {
+                if self.may_resume {
+                    self.resumed_bytes = writer.resume().await?;
+                }
+                open_exports(archiver, &self.client, writer, self.resumed_bytes).await?
+            }
         };
         exports.include_returned(&archiver.archive)?;
         exports.leave_out(left_out);
@@ -167,26 +181,30 @@ impl<'a> Rounds<'a> {
         let missing_groups = missing.selected_by(&archiver.args.logs);
 
         let is_full_copy = writer.point().header().round == 0;
-        let has_predecessor = chains::written(&archiver.chains()).len() > 1;
+        let has_predecessor = archiver.written().len() > 1;
         if is_full_copy && has_predecessor && !missing_groups.is_empty() {
             self.exports = Some(exports);
             return Err(Problem::Missing(missing_groups));
         }
         let is_first = self.last_write.is_none();
         let progress = match is_first {
-            true => {
-                Progress::bytes(archiver.output, is_full_copy.then_some(archiver.bytes_at_start))
-            }
+            true => Progress::bytes(
+                archiver.output,
+                is_full_copy.then_some(archiver.bytes_at_start.saturating_sub(self.resumed_bytes)),
+            ),
             false => Progress::none(),
         };
-        let mut requested = (Instant::now(), units::now_ms());
+        let mut requested = (Instant::now(), archiver.clock.now().earliest_ms);
         writer.set_groups(exports.cluster().groups);
         let mut draft = writer.begin(requested.1);
         draft.skip(missing.layout, &missing.groups).await?;
         fill(archiver, self.chain, &mut draft, &mut exports, &progress).await?;
         // Rounded up: the round has nothing from after this time.
-        let committed = match draft.commit(units::now_ms() + 1).await? {
-            Outcome::Committed(committed) => Some(committed),
+        let committed = match draft.commit(archiver.clock.now().latest_ms).await? {
+            Outcome::Committed(mut committed) => {
+                committed.gaps.retain(|gap| !gap.is_intended());
+                Some(committed)
+            }
             Outcome::Idle => None,
             Outcome::Lost => {
                 self.writer = None;
@@ -195,9 +213,9 @@ impl<'a> Rounds<'a> {
         };
         progress.done();
         self.unreadable.stored_without(&missing.groups);
-        self.exports = Some(exports);
+        self.exports = (std::mem::take(&mut self.resumed_bytes) == 0).then_some(exports);
         if planted::is("exposure_from_upload") {
-            requested = (Instant::now(), units::now_ms());
+            requested = (Instant::now(), archiver.clock.now().earliest_ms);
         }
 
         // The writer's own heartbeat, once a minute, is too rare for a short limit.
@@ -241,9 +259,29 @@ async fn open_exports(
     archiver: &Archiver,
     client: &Client,
     writer: &Writer,
+    resumed_bytes: u64,
 ) -> Result<Exports, Problem> {
-    let (patterns, positions) = (&archiver.args.logs, &writer.point().header().positions);
-    Exports::open(client, patterns, positions, |group, layout| writer.known(group, layout)).await
+    let open = Open {
+        patterns: archiver.args.logs.clone(),
+        excluded: archiver.args.exclude.clone(),
+        follows_forks: resumed_bytes == 0,
+        ..Open::default()
+    };
+    let known = |group, layout| writer.known(group, layout);
+    let exports = Exports::open(client, open, writer.point().header(), known).await?;
+    if resumed_bytes > 0 {
+        let bytes = units::bytes(resumed_bytes);
+        archiver.output.note(&format!("Resuming the full copy after {bytes}."));
+    }
+    Ok(exports)
+}
+
+/// Whether a cut doesn't fit what the archive has.
+fn is_mismatch(problem: &Problem) -> bool {
+    match problem {
+        Problem::Cluster(error) => error.kind() == ErrorKind::BadPosition,
+        other => matches!(other, Problem::Store(Error::BadCut { .. } | Error::Rewound { .. })),
+    }
 }
 
 /// Reports when groups go missing, and when they return.
@@ -273,8 +311,11 @@ async fn fill(
     progress: &Progress,
 ) -> Result<(), Problem> {
     let principals = archiver.principals.borrow().as_ref().map(|table| table.principals.clone());
-    if let Some(principals) = principals {
-        draft.set_principals(principals);
+    match principals {
+        _ if archiver.lacks_principals.get() => draft.lack_principals(),
+        Some(principals) if archiver.args.tokens => draft.set_principals_with_tokens(principals),
+        Some(principals) => draft.set_principals(principals),
+        None => {}
     }
     let (mut records, mut noted) = (0, Instant::now());
     let mut cut = exports.cut(false);

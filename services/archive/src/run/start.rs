@@ -3,25 +3,25 @@
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use quorate_archive::{Archive, Chain, Error, Point, Store};
-use quorate_kit::{
-    options::Global,
-    output::{Output, units},
-    sdk,
-};
-use quorate_proto::patterns::topics_in;
+use quorate_client::{Client, ErrorKind};
+use quorate_kit::{options::Global, output::Output, sdk};
+use quorate_proto::{copy::v1::Open, patterns::topics_in};
 use tokio::sync::{Notify, watch};
 
 use super::{
     archiver::Archiver,
+    cautions,
+    clock::Clock,
     exports::{Changes, other_history},
     holds::{Holds, Watcher},
+    principals,
     problem::{Problem, warn},
     report::Exposure,
-    timing::Timing,
+    timing::{Timing, ms},
     topics::{self, Selection},
 };
 use crate::{args::RunArgs, chains, gaps};
@@ -31,7 +31,9 @@ use crate::{args::RunArgs, chains, gaps};
 struct Past {
     chains: Vec<Chain>,
     gaps: BTreeMap<u64, Vec<u64>>,
-    /// The newest readable round.
+    /// A sound chain could not be read back.
+    unverified: bool,
+    /// The newest readable round of the archive's present cluster.
     point: Option<Point>,
 }
 
@@ -53,24 +55,42 @@ pub async fn start(
         None => Past::default(),
     };
 
+    cautions::check_keep(args, &past.chains, output)?;
     let client = sdk::listening_client(global, |_| {})?;
-    let asked_ms = units::now_ms();
+    let asked = Instant::now();
     let selection =
         Selection::make(&client, &args.logs, existing.as_ref(), past.point.as_ref(), output)
             .await?;
     let mut partial_topics = selection.divided();
     let Selection { patterns, exports, present } = selection;
     partial_topics.extend(past.point.iter().flat_map(|point| topics::partial(&patterns, point)));
-    let args = &RunArgs { logs: patterns, ..args.clone() };
+    let exclude = cautions::exclusions(&args.exclude, existing.as_ref(), &present.logs)?;
+    let args = &RunArgs { logs: patterns, exclude, ..args.clone() };
     if let Some(archive) = &existing {
         exports.check(archive)?;
         past.point.iter().try_for_each(|point| check_history(archive, point, &present))?;
     }
+    check_exports(&client, args, existing.as_ref(), past.point.as_ref(), &present).await?;
+    if args.tokens {
+        principals::with_tokens(&client).await?;
+    } else if past.point.as_ref().is_some_and(|point| point.header().has_tokens) {
+        warn(
+            output,
+            "earlier rounds have the principals' tokens; without --tokens, new ones won't",
+        );
+    }
+    let clock = Clock::default();
+    clock.check(&client, &args.logs, output).await;
     let cluster = exports.cluster();
     let initial_groups = cluster.groups.saturating_sub(cluster.splits);
     let archive =
         Archive::open_or_create(store.clone(), &cluster.cluster_id, initial_groups, &args.logs)
             .await?;
+    let archive = archive.exclude(args.exclude.clone()).await?;
+    cautions::warn_of_unmatched(args, &present, output);
+    if existing.is_none() {
+        cautions::warn_of_earlier_archives(&client, &archive, output).await;
+    }
 
     let earlier = existing.map(|archive| topics_in(&archive.manifest().patterns));
     for topic in &topics_in(&args.logs) - &earlier.unwrap_or_default() {
@@ -81,8 +101,11 @@ pub async fn start(
             warn(output, &format!("chain {} is damaged: {damage}", chain.number));
         }
     }
-    let since = |time_ms: u64| Duration::from_millis(units::now_ms().saturating_sub(time_ms));
-    let complete_until_ms = chains::complete_until_ms(&past.chains);
+    let now_ms = clock.now().latest_ms;
+    let since = |time_ms: u64| Duration::from_millis(now_ms.saturating_sub(time_ms));
+    let complete_until_ms =
+        chains::complete_until_ms(&past.chains).filter(|ms| *ms <= now_ms + chains::MAX_SKEW_MS);
+    let asked_ms = now_ms.saturating_sub(ms(asked.elapsed()));
     // Without a copy, every record is exposed. None is older than its log.
     let oldest_ms = present.logs.iter().map(|log| log.created_ms).fold(asked_ms, u64::min);
     let exposure = since(complete_until_ms.unwrap_or(oldest_ms));
@@ -95,12 +118,18 @@ pub async fn start(
         name: archive.manifest().name(),
         archive,
         client,
+        clock,
+        lacks_principals: Cell::new(false),
+        unverified: Cell::new(past.unverified && !args.no_verify),
+        marked: RefCell::default(),
         bytes_at_start: present.logs.iter().map(|log| log.stored_bytes).sum(),
         downtime: complete_until_ms.map(since).unwrap_or_default(),
         exposure: Cell::new(Exposure::at_start(exposure, past.chains.is_empty())),
         chains: watch::Sender::new(past.chains),
         gaps: RefCell::new(past.gaps),
-        holds: RefCell::new(Holds::after(past.point.iter().flat_map(Point::logs).map(|l| &l.info))),
+        holds: RefCell::new(Holds::after(
+            past.point.iter().flat_map(Point::logs).map(|l| &l.info).chain(&present.logs),
+        )),
         missing_groups: RefCell::new(present.missing.selected_by(&args.logs)),
         principals: RefCell::default(),
         holds_changed: Notify::new(),
@@ -116,8 +145,13 @@ async fn past(archive: &Archive) -> Result<Past, Error> {
     let mut past = Past { chains: archive.chains().await?, ..Past::default() };
     for chain in &mut past.chains {
         if let Some(point) = gaps::last_point(archive, chain).await? {
-            past.gaps.insert(chain.number, point.gaps().iter().map(|gap| gap.round).collect());
-            past.point = Some(point);
+            let gaps = point.gaps().iter().filter(|gap| !gap.is_intended());
+            past.gaps.insert(chain.number, gaps.map(|gap| gap.round).collect());
+            past.unverified |= chains::is_sound(chain)
+                && !archive.verification(chain.number).await?.failure.is_empty();
+            if archive.manifest().cluster_of(chain.number) == archive.manifest().cluster_id {
+                past.point = Some(point);
+            }
         }
     }
     Ok(past)
@@ -140,4 +174,28 @@ fn check_history(archive: &Archive, point: &Point, present: &Changes) -> Result<
         }
     }
     Ok(())
+}
+
+/// Has the nodes check the exclusions, and that their groups went through the `last` round. A new
+/// chain's own exports know no earlier round.
+async fn check_exports(
+    client: &Client,
+    args: &RunArgs,
+    archive: Option<&Archive>,
+    last: Option<&Point>,
+    present: &Changes,
+) -> Result<(), Problem> {
+    let open =
+        Open { patterns: args.logs.clone(), excluded: args.exclude.clone(), ..Open::default() };
+    let history = last.map_or(&[][..], |point| &point.header().history[..]);
+    let available = present.ends.iter().map(|&(group, _)| {
+        let history = history.iter().find(|point| point.group == group).copied();
+        client.export(Open { group, history, ..open.clone() }, Vec::new())
+    });
+    match (futures::future::try_join_all(available).await, archive) {
+        (Err(error), Some(archive)) if error.kind() == ErrorKind::BadPosition => {
+            Err(other_history(archive, error.message()))
+        }
+        (opened, _) => Ok(opened.map(drop)?),
+    }
 }

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use quorate_archive::{Archive, Point};
+use quorate_archive::{Archive, Point, format::Header};
 use quorate_client::{Client, ErrorKind};
 use quorate_kit::{exit::Failure, output::Output};
 use quorate_proto::{
-    copy::v1::{CutEnd, LogChange},
+    copy::v1::{CutEnd, LogChange, Open},
     patterns,
     topics::Mark,
 };
@@ -80,7 +80,10 @@ impl Selection {
         patterns: Vec<String>,
         positions: &[CutEnd],
     ) -> Result<Self, Problem> {
-        let mut exports = Exports::open(client, &patterns, positions, |_, _| Vec::new()).await?;
+        let open = Open { patterns: patterns.clone(), ..Open::default() };
+        // The history is compared later, so that another cluster gets a message of its own.
+        let last = Header { positions: positions.to_vec(), ..Header::default() };
+        let mut exports = Exports::open(client, open, &last, |_, _| Vec::new()).await?;
         let present = exports.changes().await?;
         Ok(Self { patterns, exports, present })
     }

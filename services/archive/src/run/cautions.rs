@@ -1,0 +1,79 @@
+//! Options and circumstances at the start that the operator may not intend.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use quorate_archive::{Archive, Chain};
+use quorate_client::{Client, copy::InspectRequest};
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, units},
+};
+use quorate_proto::{patterns, v1::LogInfo};
+
+use super::{exports::Changes, problem::warn};
+use crate::{args::RunArgs, coverage, store_args::printable};
+
+/// No chain is written for this long if the period to keep is a matter of minutes.
+const LONG_CHAIN_MS: u64 = 8 * 86_400_000;
+
+/// Keeps `--keep 6m` from deleting months of history.
+pub fn check_keep(args: &RunArgs, chains: &[Chain], output: Output) -> Result<(), Failure> {
+    let Some(doubt) = args.keep.and_then(|keep| keep.doubt()) else { return Ok(()) };
+    if chains.iter().any(|chain| chain.last_ms.saturating_sub(chain.first_ms) > LONG_CHAIN_MS) {
+        let what = "this would delete more than a week of history, so nothing was changed";
+        return Err(Failure::usage(what).advise(doubt));
+    }
+    warn(output, &doubt);
+    Ok(())
+}
+
+/// The `given` exclusions, in which the name of a topic stands for all its partitions.
+pub fn exclusions(
+    given: &[String],
+    existing: Option<&Archive>,
+    logs: &[LogInfo],
+) -> Result<Vec<String>, Failure> {
+    let mut topics: BTreeSet<String> = patterns::all_divided(given, logs);
+    topics.extend(
+        existing.iter().flat_map(|archive| patterns::topics_in(&archive.manifest().excluded)),
+    );
+    topics.retain(|topic| given.contains(topic));
+    let excluded = patterns::extended(given, &topics);
+    if let Some(topic) = patterns::all_divided(&excluded, logs).first() {
+        let what = format!("--exclude names only some partitions of topic {}", printable(topic));
+        return Err(Failure::usage(what).advise("exclude the topic by its name, or none of it"));
+    }
+    Ok(excluded)
+}
+
+pub fn warn_of_unmatched(args: &RunArgs, present: &Changes, output: Output) {
+    if !present.missing.selected_by(&args.logs).is_empty() {
+        return;
+    }
+    let names: Vec<&str> = present.logs.iter().map(|log| log.name.as_str()).collect();
+    for (option, patterns) in [("--logs", &args.logs), ("--exclude", &args.exclude)] {
+        if let Some(unmatched) = coverage::unmatched(patterns, &names) {
+            warn(output, &format!("no log matches {option} {unmatched}; check the spelling"));
+        }
+    }
+}
+
+/// A new archive may be meant to replace earlier ones, whose holds would stay.
+pub async fn warn_of_earlier_archives(client: &Client, archive: &Archive, output: Output) {
+    let request =
+        InspectRequest { patterns: archive.manifest().patterns.clone(), with_rules: false };
+    // Nodes of older releases can't tell. After any other failure, the alarm still follows.
+    let Ok(answer) = client.inspect_for_archive(request).await else { return };
+    for other in answer.archives {
+        let is_on_schedule = other.exposure_ms < other.max_exposure_ms;
+        if !is_on_schedule && other.name != archive.manifest().name() {
+            let age = units::duration(Duration::from_millis(other.exposure_ms));
+            let text = format!(
+                "an earlier archive last ran {age} ago, and still holds newer records back from \
+                 retention. If it is retired, run quorate archive forget {}",
+                quorate_kit::shell::command([other.name])
+            );
+            warn(output, &text);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Standing holds: each group gives the archive's cursor to a new log as it creates the log.
+
+use std::{collections::BTreeSet, time::Instant};
+
+use futures::future::join_all;
+use quorate_client::{Error, ErrorKind, copy::HoldNewLogsRequest};
+
+use super::{archiver::Archiver, timing::MINUTE};
+use crate::groups::Missing;
+
+#[derive(Default)]
+pub struct StandingHolds {
+    /// The groups that have this run's settings.
+    placed: BTreeSet<u32>,
+    /// When a group last turned out to have a node of an older release.
+    unsupported: Option<Instant>,
+}
+
+impl StandingHolds {
+    /// Such a cluster also ignores holds on a mirror's copies.
+    pub fn is_cluster_too_old(&self) -> bool {
+        self.unsupported.is_some()
+    }
+
+    /// Places them in the available groups that lack them. With `--hold-bytes 0`, it removes them.
+    pub async fn place(&mut self, archiver: &Archiver, unseen: &Missing) -> Result<(), Error> {
+        if self.unsupported.is_some_and(|at| at.elapsed() < MINUTE) {
+            return Ok(());
+        }
+        let Archiver { client, name, args, .. } = archiver;
+        let is_due = |group: &u32| {
+            !self.placed.contains(group)
+                && !unseen.groups.contains(group)
+                && args.logs.iter().any(|pattern| unseen.layout.may_hold(*group, pattern))
+        };
+        let due: Vec<u32> = (0..unseen.layout.groups()).filter(is_due).collect();
+        let calls = due.iter().map(|&group| {
+            client.hold_new_logs(HoldNewLogsRequest {
+                group,
+                name: name.clone(),
+                patterns: args.logs.clone(),
+                excluded: args.exclude.clone(),
+                max_bytes: args.hold_bytes,
+            })
+        });
+        let answers = join_all(calls).await;
+        self.unsupported = None;
+        let mut result = Ok(());
+        for (group, answer) in due.into_iter().zip(answers) {
+            match answer {
+                Err(error) if error.kind() == ErrorKind::Unsupported => {
+                    self.unsupported = Some(Instant::now())
+                }
+                // An archiver without holds needs no permission for them.
+                Err(error) if error.kind() != ErrorKind::NotAllowed || args.hold_bytes > 0 => {
+                    result = Err(error)
+                }
+                _ => _ = self.placed.insert(group),
+            }
+        }
+        result
+    }
+}
