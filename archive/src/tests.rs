@@ -7,6 +7,7 @@ mod faulty_store;
 mod history;
 mod input;
 mod tables;
+mod uploads;
 mod writers;
 
 use std::sync::Arc;

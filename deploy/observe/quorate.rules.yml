@@ -344,6 +344,24 @@ groups:
             `quorate archive verify` lists the affected logs. Check the store, and what else writes to it. See
             docs/backup.md#alarms.
 
+      - alert: QuorateArchiveUnverified
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="archive_unverified"}[1m])) == 1
+        labels: {severity: warn}
+        annotations:
+          summary: An archive can't be read back
+          description: >-
+            A restore may fail too. `quorate archive status` shows the error. Check the permission to read
+            objects, and rules that move them to cold storage. See docs/backup.md#alarms.
+
+      - alert: QuorateArchiveForgotten
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="archive_forgotten"}[1m])) == 1
+        labels: {severity: warn}
+        annotations:
+          summary: An archive that seems retired holds records back from retention
+          description: >-
+            `quorate status` names it. Run its archiver with `--alarm-after`, or `quorate archive forget NAME`.
+            See docs/backup.md#alarms.
+
       - alert: QuorateTopicCopiedInPart
         expr: max by (cluster, name) (max_over_time(quorate_alarm{name=~"archive_partial|link_partial"}[1m])) == 1
         labels: {severity: warn}

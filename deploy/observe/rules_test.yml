@@ -436,6 +436,19 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateArchiveDamaged",alertstate="firing",archive="two",severity="warn"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m}
 
+  - name: an archive that can't be read and a forgotten one, until both are fixed
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="archive_unverified"}', values: '1x10 0x20'}
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="archive_forgotten"}', values: '1x10 0x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateArchiveUnverified",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateArchiveForgotten",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 6m}
+
   - name: a link that copies a part of a topic, until it is extended
     interval: 15s
     input_series:

@@ -1,5 +1,7 @@
 //! `quorate archive` with real nodes and a folder. [`stores`] has the failures of S3.
 
+mod continuity;
+mod coverage;
 mod stores;
 
 use std::{
@@ -370,13 +372,19 @@ fn only_the_permission_to_read_is_required() {
     assert!(code == Some(1) && !cluster.path("backup").exists(), "{message}");
     let (code, message) = run("reader", "read:*");
     assert_eq!(code, Some(0), "{message}");
-    for step in ["can't hold records", "can't report", "can't archive the principals' rules"] {
+    for step in ["can't hold records", "can't report"] {
         assert_eq!(message.matches(step).count(), 1, "{message}");
     }
     let (code, message) = run("archiver", "read,configure:*");
-    assert!(code == Some(0) && message.matches("warning").count() == 1, "{message}");
+    assert!(code == Some(0) && !message.contains("warning"), "{message}");
     assert!(is_held(&cluster, "l"));
-    // The rules are all that has changed.
-    let (round, warnings) = once(&cluster, &[]);
+    let (code, status) = offline(&cluster, "status");
+    assert!(
+        code == 0 && status["principals"].as_u64() > Some(3) && status["has_tokens"] == false,
+        "{status}"
+    );
+    // The tokens are all that has changed.
+    let (round, warnings) = once(&cluster, &["--tokens"]);
     assert!(round["stored"] == true && warnings.is_empty(), "{round} {warnings}");
+    assert_eq!(offline(&cluster, "status").1["has_tokens"], true);
 }

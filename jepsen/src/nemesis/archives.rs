@@ -9,12 +9,11 @@ use tokio::time::sleep;
 use super::strike::{Effect, OWN_LOGS, Strike};
 use crate::{
     finding::Finding,
-    known,
     wait::{TIMEOUT, until_slowly},
     world::{
         World,
         archive::{
-            Archive, FUTURE_STICKS,
+            Archive,
             records::{Records, is_refused_as, read},
             store::Store,
         },
@@ -46,11 +45,12 @@ pub(super) async fn refuse_commits(strike: &mut Strike<'_>) -> Result<Effect> {
         Store::S3(_, proxy) => Ok(proxy.hits()),
         Store::Folder(_) => archiver.failures().map(|failures| failures - before),
     };
-    archive.store.refuse_commits(archive.chain(), true)?;
+    let chain = archive.chain()?;
+    archive.store.refuse_commits(chain, true)?;
     strike.last_until(|_| !matches!(refusals(), Ok(0))).await;
     let effect = Effect::new(refusals()?, "commits refused");
     archiver.machine.take_down(libc::SIGKILL).await?;
-    archive.store.refuse_commits(archive.chain(), false)?;
+    archive.store.refuse_commits(chain, false)?;
     sleep(RETENTION_ACTS).await;
     archiver.machine.release()?;
     Ok(effect)
@@ -64,7 +64,7 @@ pub(super) async fn rot(strike: &mut Strike<'_>) -> Result<Effect> {
     let value: Vec<u8> = (0..512).flat_map(|_| strike.seed.next_u64().to_le_bytes()).collect();
     let victim = Victim::create(world, &archive, &value).await?;
     archive.until_current().await?;
-    let (object, at) = archive.store.find(archive.chain(), &value[2000..2032]).await?;
+    let (object, at) = archive.store.find(archive.chain()?, &value[2000..2032]).await?;
     archive.store.flip_bit(&object, at).await?;
     strike.begin();
 
@@ -128,13 +128,13 @@ impl<'a> Victim<'a> {
     /// Verifies the archive, and waits for the alarm and for a new full copy.
     async fn replace_chain(&self, object: &str) -> Result<()> {
         let archive = self.archive;
-        let damaged = archive.chain();
+        let damaged = archive.chain()?;
         // The copy of so few records would be complete before anybody could see the alarm.
         archive.store.refuse_chain(damaged + 1, true)?;
         let reported = self.until_reported(object).await;
         archive.store.refuse_chain(damaged + 1, false)?;
         reported?;
-        archive.expect_new_chain();
+        archive.expect_new_chain(damaged);
         if damaged > 1 {
             // An archiver pauses for 120 rounds before it replaces a second chain.
             let machine = archive.archiver()?.machine;
@@ -146,15 +146,13 @@ impl<'a> Victim<'a> {
 
     /// Checks that a restore succeeds without the damaged object.
     async fn check_restorable(&self, object: &str) -> Result<()> {
-        let is_outranked = self.archive.is_outranked()?;
         let attempt = async || match self.restore().await {
             // An operation may have interrupted it.
-            Ok(Some(complaint)) if !complaint.contains(object) && !is_outranked => bail!(complaint),
+            Ok(Some(complaint)) if !complaint.contains(object) => bail!(complaint),
             ended => Ok(ended),
         };
         match until_slowly("restoring from a new chain", TIMEOUT, attempt).await?? {
             None => {}
-            seen if is_outranked => known::judge(&self.world.recorder, FUTURE_STICKS, seen),
             Some(what) => bail!(Finding { name: "archive-not-healed", what }),
         }
         Ok(())

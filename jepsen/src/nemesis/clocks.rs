@@ -13,6 +13,7 @@ use crate::world::machine::Machine;
 
 pub(super) async fn jump(strike: &mut Strike<'_>, target: Target, seconds: i64) -> Result<Effect> {
     let machines = strike.aim(target).await?;
+    mislead_archivers(strike, &machines);
     machines.iter().try_for_each(|machine| machine.clock()?.set(seconds))?;
     strike.last().await;
     let effect = effect(&machines);
@@ -26,11 +27,19 @@ pub(super) async fn run_fast(
     percent: u32,
 ) -> Result<Effect> {
     let machines = strike.aim(target).await?;
+    mislead_archivers(strike, &machines);
     restart(&machines, percent).await?;
     strike.last().await;
     let effect = effect(&machines);
     restart(&machines, 100).await?;
     effect
+}
+
+/// An archiver takes the time on which most nodes agree. One node of several never misleads it.
+fn mislead_archivers(strike: &Strike<'_>, machines: &[Arc<Machine>]) {
+    if machines.len() > 1 || strike.world.topology.nodes == 1 {
+        strike.world.archives().iter().for_each(|archive| archive.expect_wrong_times());
+    }
 }
 
 /// Restarts programs with clocks that run at this rate.

@@ -251,3 +251,42 @@ async fn every_rpc_refuses_callers_without_permission() {
     let known = cluster.admin(leader).status(by("root", StatusRequest {})).await.unwrap();
     assert_eq!(known.into_inner().groups.len(), 1);
 }
+
+#[tokio::test]
+async fn an_archiver_of_a_few_logs_cannot_displace_other_archives_or_read_the_rules() {
+    let (cluster, leader) = closed("").await;
+    cluster.wait_for(leader, "raises its level", |status| status.level >= 14).await;
+    let shop = principal("shop", &[("read,configure", "shop/*")]);
+    change(&cluster, leader, "root", vec![shop], &[]).await.expect("the administrator");
+    let call = async |caller: &str, rpc: &str, message: Vec<u8>| {
+        let path = format!("/quorate.copy.v1.CopyService/{rpc}");
+        let request = by(caller, Bytes::from(message));
+        refusal(cluster.channel_for(leader, &path), &path, request).await.map(|why| why.kind())
+    };
+    let claim = async |caller: &str, number: u32, pattern: &str| {
+        let name = format!("_archive.{number:08x}");
+        let patterns = vec![pattern.to_owned()];
+        let hold = copy::HoldNewLogsRequest {
+            name: name.clone(),
+            patterns: patterns.clone(),
+            max_bytes: 1,
+            ..Default::default()
+        };
+        let report =
+            copy::ReportArchiveRequest { name, patterns, report: Some(Default::default()) };
+        [
+            call(caller, "HoldNewLogs", hold.encode_to_vec()).await,
+            call(caller, "ReportArchive", report.encode_to_vec()).await,
+        ]
+    };
+    assert_eq!(claim("root", 0, "*").await, [None; 2]);
+    assert_eq!(claim("shop", 0, "shop/*").await, [Some(ErrorKind::NotAllowed); 2]);
+    assert_eq!(claim("shop", 1, "prices").await, [Some(ErrorKind::NotAllowed); 2]);
+    for number in 1..12 {
+        assert_eq!(claim("shop", number, "shop/*").await, [None; 2]);
+    }
+    assert_eq!(claim("shop", 12, "shop/*").await, [Some(ErrorKind::Invalid); 2]);
+    assert_eq!(claim("root", 12, "*").await, [None; 2]);
+    let rules = copy::InspectRequest { patterns: vec!["shop/*".to_owned()], with_rules: true };
+    assert_eq!(call("shop", "Inspect", rules.encode_to_vec()).await, Some(ErrorKind::NotAllowed));
+}

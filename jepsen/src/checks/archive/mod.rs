@@ -19,16 +19,18 @@ use tokio::time::{Instant, sleep};
 use self::ledger::Ledger;
 use crate::{
     finding::Finding,
-    known,
     nemesis::strike::OWN_LOGS,
     workload::archive::RETAINED,
     world::{
         World,
-        archive::{Archive, FUTURE_STICKS, Gap, Status, now_ms, store::Store},
+        archive::{Archive, Gap, Status, now_ms, store::Store},
     },
 };
 
 const FORKED: &str = "archive-forked";
+
+/// An archiver compares clocks once a minute, and pauses before it replaces a second chain.
+const RECOVERY: Duration = Duration::from_secs(150);
 
 /// Whether a log belongs to a fault, to the application or to the product. The history doesn't have
 /// all calls about such a log.
@@ -55,18 +57,31 @@ pub async fn at_end(world: &World) -> Result<()> {
             let what = format!("site {}: {}: {}", archive.site, damage.object, damage.problem);
             bail!(Finding { name: "archive-damaged", what });
         }
-        let Status { gaps, complete_until_ms } = archive.status(world).await?;
-        let ahead_ms = complete_until_ms.and_then(|ms| ms.checked_sub(now_ms()));
-        if archive.future_chains()?.contains(&archive.chain()) {
-            let seen = ahead_ms.map(|ms| format!("it claims to have the next {} s", ms / 1000));
-            known::judge(&world.recorder, FUTURE_STICKS, seen);
-        }
+        let Status { gaps, .. } = present_status(world, &archive).await?;
         let ledger = Ledger::of(&world.recorder)?;
-        // A mirror follows the trims of its source, whatever its own archiver holds.
+        // A mirror never gets the records that its source trims before they are copied.
         let has_holds = world.topology.sites == 1;
         gaps.iter().try_for_each(|gap| explain(&ledger, gap, has_holds))?;
     }
     Ok(())
+}
+
+/// The status, once it claims no time in the future. A running archiver recovers from wrong clocks.
+async fn present_status(world: &World, archive: &Archive) -> Result<Status> {
+    let end = Instant::now() + RECOVERY;
+    loop {
+        let status = archive.status(world).await?;
+        let ahead_ms = status.complete_until_ms.unwrap_or(0).saturating_sub(now_ms());
+        if ahead_ms == 0 || archive.archivers().is_empty() || world.site(archive.site).is_retired()
+        {
+            return Ok(status);
+        }
+        if Instant::now() > end {
+            let what = format!("the archive claims to have the next {ahead_ms} ms");
+            bail!(Finding { name: "archive-in-future", what });
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
 }
 
 /// Lets this time pass, and checks the rounds meanwhile.
@@ -86,12 +101,14 @@ async fn rounds(archive: &Archive) -> Result<()> {
         bail!(Finding { name: FORKED, what: format!("the object {name} has changed") });
     }
     let mut stored = BTreeSet::new();
-    for claim in archive.claims()? {
+    let claims = archive.claims()?;
+    let chain = archive.chain()?;
+    for claim in claims {
         if claim.stored && !stored.insert((claim.chain, claim.round)) {
             let what = format!("round {} of chain {} was stored twice", claim.round, claim.chain);
             bail!(Finding { name: FORKED, what });
         }
-        if claim.chain > archive.chain() {
+        if claim.chain > chain {
             let what = format!("an archiver has begun chain {} without damage", claim.chain);
             bail!(Finding { name: "chain-unasked", what });
         }

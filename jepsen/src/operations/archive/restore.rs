@@ -13,11 +13,11 @@ use crate::{
             restored::{self, Extent, Promise},
         },
     },
-    known,
+    finding::Finding,
     operations::{Context, Place},
     workload::loads::Restored,
     world::{
-        archive::{Archive, FUTURE_STICKS, now_ms},
+        archive::{Archive, now_ms},
         cluster::Cluster,
     },
 };
@@ -30,8 +30,7 @@ pub(super) async fn run(context: &Context<'_>) -> Result<()> {
     let (site, ()) = tokio::try_join!(install_target(world), archive.until_current())?;
     let target = world.site(site);
 
-    let chain = archive.chain();
-    let is_outranked = archive.is_outranked()?;
+    let chain = archive.chain()?;
     let group = context.seed().below(TARGET_GROUPS.into()) as u32;
     context.begin(Place { site, group }).await;
     let plan = restore(context, &archive, &target).await?;
@@ -43,11 +42,9 @@ pub(super) async fn run(context: &Context<'_>) -> Result<()> {
     }
     // The worst moment is now, when the operator relies on the result.
     context.healed().await;
-    if let Some(round) = plan.archive.filter(|round| is_outranked && round.chain < chain) {
-        let seen = format!("a restore takes chain {} instead of chain {chain}", round.chain);
-        known::judge(recorder, FUTURE_STICKS, Some(seen));
-        target.remove_data();
-        return Ok(());
+    if let Some(round) = plan.archive.filter(|round| round.chain < chain) {
+        let what = format!("a restore takes chain {} instead of chain {chain}", round.chain);
+        return Err(Finding { name: "restore-outdated", what }.into());
     }
 
     let client = target.client()?;

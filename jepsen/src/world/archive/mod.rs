@@ -11,13 +11,7 @@ pub mod records;
 mod seaweed;
 pub mod store;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    process::Command,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::PathBuf, process::Command, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use parking_lot::Mutex;
@@ -77,8 +71,10 @@ struct State {
     archivers: Vec<Archiver>,
     /// The profile of their principal.
     profile: PathBuf,
-    /// How many chains a fault has damaged.
-    damaged_chains: u64,
+    /// The last chain that a fault has damaged.
+    damaged_chain: u64,
+    /// A fault has changed a clock that an archiver may go by.
+    had_wrong_clock: bool,
     /// A digest of each round's object when it was first seen.
     rounds: BTreeMap<String, String>,
 }
@@ -200,23 +196,31 @@ impl Archive {
     pub fn has_true_times(&self) -> bool {
         let state = self.state.lock();
         let mut clocks = state.archivers.iter().filter_map(|own| own.machine.clock().ok());
-        !clocks.any(super::clock::Clock::was_wrong)
+        !state.had_wrong_clock && !clocks.any(super::clock::Clock::was_wrong)
+    }
+
+    /// Records that so many clocks are wrong that they may outvote the archiver's.
+    pub fn expect_wrong_times(&self) {
+        self.state.lock().had_wrong_clock = true;
     }
 
     /// The chain that gets the rounds. Only damage or a wrong clock begins another one.
-    #[must_use]
-    pub fn chain(&self) -> u64 {
-        self.state.lock().damaged_chains + 1
+    pub fn chain(&self) -> Result<u64> {
+        let expected = self.state.lock().damaged_chain + 1;
+        if self.has_true_times() {
+            return Ok(expected);
+        }
+        Ok(self.claims()?.iter().map(|claim| claim.chain).fold(expected, u64::max))
     }
 
     /// Records that a fault has damaged the chain, so that the archiver has to begin another one.
-    pub fn expect_new_chain(&self) {
-        self.state.lock().damaged_chains += 1;
+    pub fn expect_new_chain(&self, damaged: u64) {
+        self.state.lock().damaged_chain = damaged;
     }
 
     /// A round whose object differs from what an earlier call has seen.
     pub async fn changed_round(&self) -> Result<Option<String>> {
-        let rounds = self.store.rounds(self.chain()).await?;
+        let rounds = self.store.rounds(self.chain()?).await?;
         ensure!(!rounds.is_empty(), "the objects of the rounds are not found");
         let seen = &mut self.state.lock().rounds;
         for (name, digest) in rounds {

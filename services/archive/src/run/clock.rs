@@ -18,7 +18,7 @@ const TOLERANCE_MS: u64 = 2000;
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// How often the nodes are asked while this machine's clock is in doubt, and otherwise.
 const ASK_IN_DOUBT: Duration = Duration::from_secs(5);
-const ASK_EVERY: Duration = Duration::from_secs(600);
+const ASK_EVERY: Duration = Duration::from_secs(60);
 
 /// A node's time, which the monotonic clock carries forward.
 #[derive(Clone, Copy, Debug, PartialEq)]
