@@ -322,7 +322,8 @@ impl<'a> Draft<'a> {
             let before = before.as_ref().filter(|_| is_first_cut);
             let is_beginning = is_first_cut
                 && before.is_none_or(|before| manifest.is_closed(before.header().chain));
-            add_log(&mut round, Past { point, before, is_beginning }, name, log);
+            summary.needs_new_chain |=
+                add_log(&mut round, Past { point, before, is_beginning }, name, log);
         }
         forks::inherit_from_deleted(&self.writer.archive, point, &mut round.logs).await?;
         let same_floor = |(a, b): (&CutEnd, &CutEnd)| a.epoch_floor == b.epoch_floor;

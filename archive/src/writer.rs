@@ -38,6 +38,8 @@ pub struct Committed {
     pub changed_logs: Vec<String>,
     /// The gaps that it has found.
     pub gaps: Vec<Gap>,
+    /// A log has gained records before its former start. Only a full copy gets those.
+    pub needs_new_chain: bool,
     /// The number of records.
     pub records: u64,
     /// The size of their batches, and of the rows of tables.

@@ -31,8 +31,9 @@ impl Gap {
     }
 }
 
-/// Adds a log to the round, with the gap before its new records, unless it is unchanged.
-pub(super) fn add_log(round: &mut Round, past: Past<'_>, name: String, log: Changed) {
+/// Adds a log to the round, with the gap before its new records, unless it is unchanged. Returns
+/// whether the log has gained records before those that the chain has.
+pub(super) fn add_log(round: &mut Round, past: Past<'_>, name: String, log: Changed) -> bool {
     let Changed { incarnation, mut delta, next_offset, blocks, continues_at, .. } = log;
     let state = delta.state.as_ref().expect("a changed log has a state");
     let info = state.info.as_ref().expect("the draft has checked the state");
@@ -74,6 +75,15 @@ pub(super) fn add_log(round: &mut Round, past: Past<'_>, name: String, log: Chan
             acknowledged: is_acknowledged(&delta, earlier, resumes),
         });
     }
+    // A rejoin or a restore can lower a log's start. A round claims only the records that it has.
+    let contiguous_from = match known {
+        _ if resumes > archived => resumes,
+        Some(known) => known.contiguous_from,
+        None => forks::contiguous_from(&delta.inherited, delta.first_offset),
+    };
+    let info = delta.state.as_mut().and_then(|state| state.info.as_mut()).expect("checked above");
+    let has_earlier = info.start_offset < contiguous_from;
+    info.start_offset = info.start_offset.max(contiguous_from);
     if !blocks.is_empty() {
         round.blocks.push(LogBlocks { log: name, incarnation, blocks });
     }
@@ -83,6 +93,7 @@ pub(super) fn add_log(round: &mut Round, past: Past<'_>, name: String, log: Chan
     {
         round.logs.push(delta);
     }
+    has_earlier
 }
 
 /// Whether this is a queue whose consumers have all reached `offset`, and have missed no record

@@ -138,3 +138,14 @@ fn an_archive_with_a_round_in_the_future_recovers() {
     assert!(code == 0 && status["chains"][0]["chain"] == 1, "{status}");
     assert_eq!(restored(&cluster, &folder(&cluster), "r/", &[]), "ab");
 }
+
+#[test]
+fn a_log_that_gains_earlier_records_gets_a_new_full_copy() {
+    let cluster = Cluster::of(1);
+    archive_and_expire(&cluster);
+    assert_eq!(once(&cluster, &["--keep", "1ms"]).0["chain"], 2);
+    cluster.ok(&["log", "delete", "l", "--yes"]);
+    cluster.ok(&["restore", "--yes", "--from", &folder(&cluster), "--all-history"]);
+    assert_eq!(once(&cluster, &[]).0["chain"], 3);
+    assert_eq!(restored(&cluster, &folder(&cluster), "r/", &[]), "abcd");
+}

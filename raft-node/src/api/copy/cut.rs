@@ -78,19 +78,22 @@ impl Known {
             patterns,
             for_link,
             follows_forks,
-            key_bytes: 0, excluded: Vec::new(),
+            key_bytes: 0,
+            excluded: Vec::new(),
             journal,
             logs: BTreeMap::new(),
             applied: None,
         }
     }
 
-pub(super) fn excluding(self, excluded: Vec<Logs>) -> Self { Self { excluded, ..self } }
+    pub(super) fn excluding(self, excluded: Vec<Logs>) -> Self {
+        Self { excluded, ..self }
+    }
 
     fn matches(&self, name: &LogName) -> bool {
         self.patterns.iter().any(|pattern| pattern.contain(name.as_str()))
             && !(self.for_link && name.as_str() == AUDIT_LOG)
-&& !self.excluded.iter().any(|pattern| pattern.contain(name.as_str()))
+            && !self.excluded.iter().any(|pattern| pattern.contain(name.as_str()))
             && !self.stays_here(name)
     }
 

@@ -88,12 +88,12 @@ fn patterns(open: &Open) -> Result<Vec<Logs>, ApiError> {
 }
 
 fn excluded(open: &Open) -> Result<Vec<Logs>, ApiError> {
-let limit = if open.link.is_some() { 0 } else { MAX_PATTERNS };
-if open.excluded.len() > limit {
-return Err(ApiError::invalid(format!("this export can exclude at most {limit} patterns")));
-}
-let parsed = open.excluded.iter().map(|pattern| Logs::parse(pattern));
-parsed.collect::<Result<_, _>>().map_err(|why| ApiError::invalid(why.to_string()))
+    let limit = if open.link.is_some() { 0 } else { MAX_PATTERNS };
+    if open.excluded.len() > limit {
+        return Err(ApiError::invalid(format!("this export can exclude at most {limit} patterns")));
+    }
+    let parsed = open.excluded.iter().map(|pattern| Logs::parse(pattern));
+    parsed.collect::<Result<_, _>>().map_err(|why| ApiError::invalid(why.to_string()))
 }
 
 fn link(open: &Open) -> Result<Option<LinkKey>, ApiError> {
@@ -131,7 +131,8 @@ impl Export {
         let replica = self.context.replicas.get(group)?;
         let journal = replica.group().recent().journal();
         let mut known =
-            Known::new(group, patterns(&open)?, link.is_some(), open.follows_forks, journal).excluding(excluded(&open)?);
+            Known::new(group, patterns(&open)?, link.is_some(), open.follows_forks, journal)
+                .excluding(excluded(&open)?);
         let opened = self.open(&open, link.as_ref()).await?;
         let layout = opened.layout();
         self.send(&open, ExportResponse { opened: Some(opened), ..Default::default() }).await?;

@@ -49,6 +49,8 @@ pub struct Archiver {
     pub principals: RefCell<Option<GetAccessResponse>>,
     /// The cluster refuses to show the principals.
     pub lacks_principals: Cell<bool>,
+    /// The last chain that lacks records which a log has gained before its start, or 0.
+    pub outgrown_chain: Cell<u64>,
     /// Verification keeps failing.
     pub unverified: Cell<bool>,
     /// The chains whose damage the store has shown. `archive verify` may acquit them.

@@ -202,6 +202,9 @@ impl<'a> Rounds<'a> {
         // Rounded up: the round has nothing from after this time.
         let committed = match draft.commit(archiver.clock.now().latest_ms).await? {
             Outcome::Committed(mut committed) => {
+                if committed.needs_new_chain {
+                    archiver.outgrown_chain.set(archiver.outgrown_chain.get().max(self.chain));
+                }
                 committed.gaps.retain(|gap| !gap.is_intended());
                 Some(committed)
             }

@@ -109,6 +109,7 @@ pub async fn start(
     // Without a copy, every record is exposed. None is older than its log.
     let oldest_ms = present.logs.iter().map(|log| log.created_ms).fold(asked_ms, u64::min);
     let exposure = since(complete_until_ms.unwrap_or(oldest_ms));
+    let outgrown = past.point.as_ref().filter(|point| has_earlier_records(&present, point));
     let archiver = Archiver {
         args: args.clone(),
         timing,
@@ -119,6 +120,7 @@ pub async fn start(
         archive,
         client,
         clock,
+        outgrown_chain: Cell::new(outgrown.map_or(0, |point| point.header().chain)),
         lacks_principals: Cell::new(false),
         unverified: Cell::new(past.unverified && !args.no_verify),
         marked: RefCell::default(),
@@ -139,6 +141,16 @@ pub async fn start(
     };
     let watcher = Watcher::new(&archiver, exports, &present);
     Ok((archiver, watcher))
+}
+
+/// Whether a log begins before the records that the round's chain has of it.
+fn has_earlier_records(present: &Changes, point: &Point) -> bool {
+    present.logs.iter().any(|log| {
+        point.log(&log.name).is_some_and(|archived| {
+            archived.info.incarnation == log.incarnation
+                && log.start_offset < archived.contiguous_from
+        })
+    })
 }
 
 async fn past(archive: &Archive) -> Result<Past, Error> {

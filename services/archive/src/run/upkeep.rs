@@ -39,7 +39,8 @@ pub async fn keep_up(archiver: &Archiver) -> Failure {
 async fn check(archiver: &Archiver, replaced: &mut Option<Instant>) -> Result<(), Problem> {
     refresh(archiver).await?;
     let is_faulty = archiver.chains().last().is_some_and(|newest| newest.damaged.is_some())
-        || is_in_future(archiver);
+        || is_in_future(archiver)
+        || is_outgrown(archiver);
     let pause = archiver.timing.upkeep * CHECKS_PER_REPLACEMENT;
     let must_wait = is_faulty && replaced.is_some_and(|at| at.elapsed() < pause);
     // A full store can't begin a chain until another is deleted.
@@ -99,6 +100,14 @@ async fn refresh(archiver: &Archiver) -> Result<(), Problem> {
     Ok(())
 }
 
+fn is_outgrown(archiver: &Archiver) -> bool {
+    archiver
+        .chains
+        .borrow()
+        .last()
+        .is_some_and(|newest| newest.number == archiver.outgrown_chain.get())
+}
+
 fn is_in_future(archiver: &Archiver) -> bool {
     let Some(now_ms) = archiver.clock.confirmed_ms() else { return false };
     archiver.chains.borrow().last().is_some_and(|newest| chains::is_in_future(newest, now_ms))
@@ -114,7 +123,9 @@ pub async fn begin_if_due(archiver: &Archiver) -> Result<Option<u64>, Problem> {
         chains.last().is_some_and(|newest| archiver.archive.manifest().is_closed(newest.number));
     let is_in_future = is_in_future(archiver);
     let now_ms = archiver.clock.reached_by_all_ms();
-    let is_due = is_in_future || chains::needs_new(&chains, archiver.args.period_to_keep(), now_ms);
+    let is_due = is_in_future
+        || is_outgrown(archiver)
+        || chains::needs_new(&chains, archiver.args.period_to_keep(), now_ms);
     if !is_closed && (must_wait || !is_due) {
         return Ok(None);
     }
