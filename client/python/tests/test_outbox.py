@@ -38,3 +38,17 @@ def test_errors_name_their_reason(client: quorate.sync.Client, tmp_path: Path) -
         with pytest.raises(quorate.LogNotFound):
             outbox.flush()
         assert outbox.status().stopped is not None
+
+
+def test_a_refused_batch_is_set_aside(client: quorate.sync.Client, log: str, tmp_path: Path) -> None:
+    table = f"{log}-table"
+    client.create_table(table)
+    with client.outbox(tmp_path, table) as outbox:
+        refused = outbox.stage("no key")
+        later = outbox.stage(quorate.Record("1", key="tea"))
+        with pytest.raises(quorate.OutboxError) as raised:
+            refused.delivered()
+        assert raised.value.reason == "set_aside"
+        assert later.delivered() is not None
+        assert outbox.status().set_aside == 1
+    assert [record.value for record in client.read(table)] == [b"1"]

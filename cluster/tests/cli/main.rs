@@ -33,6 +33,7 @@ mod restore;
 mod retention;
 mod scripts;
 mod sites;
+mod slow_line;
 mod split_guard;
 mod stored;
 mod tables;

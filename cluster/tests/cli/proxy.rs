@@ -1,9 +1,9 @@
 //! A proxy in front of a node, which can delay and lose answers.
 
-use std::{io, sync::Arc, thread};
+use std::{io, sync::Arc, thread, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_local::forward::{self, Direction, Policy};
+use quorate_local::forward::{self, Direction, Policy, Transit};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
@@ -22,6 +22,8 @@ struct State {
     held: bool,
     /// Connections of an earlier generation are broken.
     generation: u64,
+    /// For each direction of each connection.
+    time_per_byte: Duration,
 }
 
 /// It runs until the end of the test process.
@@ -47,6 +49,10 @@ impl Proxy {
         });
         thread::spawn(move || runtime.block_on(serve));
         proxy
+    }
+
+    pub fn slow_down(&self, time_per_byte: Duration) {
+        self.shared.state.send_modify(|state| state.time_per_byte = time_per_byte);
     }
 
     /// Holds back answers from now on.
@@ -105,6 +111,11 @@ impl Policy for Connection {
     /// The node must notice soon that its answers are not read.
     const CHUNK_BYTES: usize = 4096;
     const CHUNKS_IN_FLIGHT: usize = 1;
+
+    fn transit(&self, length: usize) -> Transit {
+        let transmission = self.shared.state.borrow().time_per_byte * length as u32;
+        Transit { transmission, ..Transit::default() }
+    }
 
     async fn admit(&self, direction: Direction, _chunk: &[u8]) -> bool {
         if direction == Direction::Answers {

@@ -11,8 +11,18 @@ use super::{
 };
 
 /// Options of `quorate archive run`, which may share its environment with a node.
-const OF_THE_ARCHIVER: [&str; 8] =
-    ["TO", "LOGS", "EVERY", "KEEP", "HOLD_BYTES", "SINGLE_WRITER", "ALARM_AFTER", "NO_VERIFY"];
+const OF_THE_ARCHIVER: [&str; 10] = [
+    "TO",
+    "LOGS",
+    "EVERY",
+    "KEEP",
+    "HOLD_BYTES",
+    "SINGLE_WRITER",
+    "ALARM_AFTER",
+    "NO_VERIFY",
+    "S3_SSE",
+    "S3_SSE_KMS_KEY",
+];
 
 /// What a variable that sets no key was probably meant to be; `None` if it has another purpose.
 pub(super) fn meant(name: &str, value: &str) -> Option<String> {

@@ -99,3 +99,32 @@ fn a_document_edited_at_two_sites_and_offline_converges() {
         }
     });
 }
+
+#[test]
+fn views_agree_after_a_promotion_has_lost_an_edit() {
+    let (eu, us) = Site::pair();
+    eu.ok(&["log", "create", "eu/{docs}"]);
+    us.ok(&["log", "create", "us/{docs}"]);
+    let link = us.mirror("from-eu", &eu, "eu/*");
+    block_on(async {
+        let in_eu = documents(&eu.client(), "eu").open().await.expect("a view");
+        let running = documents(&us.client(), "us").open().await.expect("a view");
+        add(&in_eu, "boots").await;
+        add(&in_eu, "map").await;
+        until(&running, "both edits", |seen| text(seen) == "boots map").await;
+        link.cut();
+        add(&in_eu, "lost").await;
+        let with_lost_edit = in_eu.save().expect("a saved view");
+        us.ok(&["mirror", "promote", "from-eu", "--force"]);
+
+        let new = documents(&us.client(), "eu").open().await.expect("a view");
+        assert_eq!(new.get(KEY).expect("a running view").siblings().len(), 1);
+        // It gets the offset of the lost edit.
+        add(&new, "tent").await;
+        let resumed = documents(&us.client(), "us").resume(with_lost_edit);
+        for view in [new, running, resumed.open().await.expect("a view")] {
+            let seen = until(&view, "the new edit", |seen| text(seen) == "boots map tent").await;
+            assert_eq!(seen.siblings().len(), 1);
+        }
+    });
+}
