@@ -18,8 +18,8 @@ use crate::{
 };
 
 /// A sequential read keeps this many chunks of this size under way.
-const PARALLEL_CHUNKS: usize = 4;
-const CHUNK_BYTES: u64 = 4 << 20;
+pub(crate) const PARALLEL_CHUNKS: usize = 4;
+pub(crate) const CHUNK_BYTES: u64 = 4 << 20;
 /// The limit of the requests for one chunk, all of which are made at once.
 const CHUNK_REQUESTS: usize = 16;
 /// Reading this much that isn't needed is cheaper than another request.
@@ -86,7 +86,7 @@ impl Archive {
         point: &Point,
         spans: Vec<Span>,
     ) -> BoxStream<'static, Result<Vec<Located>>> {
-        self.wanted_blocks(point, wanted(spans))
+        self.wanted_blocks(point, wanted(point.as_stored(spans)))
     }
 
     fn wanted_blocks(
@@ -121,7 +121,7 @@ impl Archive {
         point: &Point,
         spans: Vec<Span>,
     ) -> BoxStream<'static, Result<LogBatches>> {
-        let wanted = wanted(spans);
+        let wanted = wanted(point.as_stored(spans));
         self.read(point.header().chain, self.wanted_blocks(point, wanted.clone()), wanted)
     }
 
@@ -162,6 +162,16 @@ impl Archive {
 
     /// Reads and verifies one of [`chunks`].
     pub(crate) async fn fetch(&self, chain: u64, chunk: Vec<Located>) -> Result<Vec<LogBatches>> {
+        let (found, damage) = self.fetch_intact(chain, chunk).await?;
+        damage.into_iter().next().map_or(Ok(found), |damage| Err(damage.into()))
+    }
+
+    /// The intact blocks of a chunk, and what is wrong with the others.
+    pub(crate) async fn fetch_intact(
+        &self,
+        chain: u64,
+        chunk: Vec<Located>,
+    ) -> Result<(Vec<LogBatches>, Vec<Damage>)> {
         let mut reads = Vec::new();
         for run in chunk.chunk_by(is_adjacent) {
             let (first, last) = (&run[0].block, &run[run.len() - 1].block);
@@ -172,10 +182,12 @@ impl Archive {
         let ranges = try_join_all(reads).await?;
         task::blocking(move || {
             let mut found = Vec::new();
+            let mut damage = Vec::new();
             for (run, range) in chunk.chunk_by(is_adjacent).zip(ranges) {
-                unpack(chain, run, range.as_ref(), run[0].block.position, |b| found.push(b))?;
+                let position = run[0].block.position;
+                damage.extend(unpack(chain, run, range.as_ref(), position, |b| found.push(b)).err());
             }
-            Ok(found)
+            Ok((found, damage))
         })
         .await
     }

@@ -42,7 +42,7 @@ pub struct Chain {
 }
 
 /// The chain and the kind of each mark.
-struct Marks(Vec<(u64, String)>);
+pub(crate) struct Marks(pub(crate) Vec<(u64, String)>);
 
 impl Marks {
     fn of(&self, chain: u64) -> impl Iterator<Item = &str> {
@@ -97,7 +97,7 @@ impl Archive {
         Ok(None)
     }
 
-    async fn marks(&self) -> Result<Marks> {
+    pub(crate) async fn marks(&self) -> Result<Marks> {
         let parse = |name: &String| {
             let (chain, kind) = name.split_once('.')?;
             Some((chain.parse().ok()?, kind.to_owned()))
@@ -146,7 +146,9 @@ impl Archive {
     pub(crate) async fn last_round_from(&self, chain: u64, mut last: u64) -> Result<u64> {
         let exists =
             |round: u64| async move { self.store.exists(&layout::round(chain, round)).await };
-        if last == 0 && !exists(1).await? {
+        let has_copy =
+            |round: u64| async move { self.store.exists(&layout::round_copy(chain, round)).await };
+        if last == 0 && !exists(1).await? && !has_copy(1).await? {
             // Either the chain is new and the listing is empty, or its beginning is lost.
             return self.store.highest(&layout::rounds(chain)).await;
         }
@@ -165,6 +167,7 @@ impl Archive {
             let found = try_join_all(PROBES.map(|distance| exists(last + distance))).await?;
             match found.iter().rposition(|&exists| exists) {
                 Some(probe) => last += PROBES[probe],
+                None if has_copy(last + 1).await? => last += 1,
                 None => return Ok(last),
             }
         }
@@ -180,7 +183,8 @@ impl Archive {
 
     /// Deletes a chain, provided that a newer one has a round. If this is interrupted, the chain
     /// is hidden, and [`finish_deletions`](Self::finish_deletions) removes the rest.
-    pub async fn delete_chain(&self, chain: u64) -> Result<()> {
+    /// Returns false, and deletes nothing, if the chain is [pinned](Self::pin).
+    pub async fn delete_chain(&self, chain: u64) -> Result<bool> {
         let mut is_replaced = false;
         for newer in self.chain_numbers().await? {
             is_replaced |= newer > chain && self.store.exists(&layout::round(newer, 1)).await?;
@@ -189,8 +193,16 @@ impl Archive {
             let problem = format!("chain {chain} can't be deleted before a newer one is complete");
             return Err(Error::BadOption { problem });
         }
+        if self.is_pinned(chain).await? {
+            return Ok(false);
+        }
         self.save(&layout::mark(chain, DELETING), &Mark::default()).await?;
-        self.finish_deletions().await
+        // A restore also writes its mark before it looks for ours, so at least one sees the other.
+        if self.is_pinned(chain).await? {
+            self.store.delete(&layout::mark(chain, DELETING)).await?;
+            return Ok(false);
+        }
+        self.finish_deletions().await.map(|()| true)
     }
 
     /// Completes the deletions that were interrupted.
@@ -223,6 +235,11 @@ impl Archive {
         self.check_live(damage.chain, damage.round.unwrap_or(0)).await?;
         let mark = Mark { round: damage.round.unwrap_or(0), note: damage.to_string() };
         self.save(&layout::mark(damage.chain, DAMAGED), &mark).await
+    }
+
+    /// Removes the mark of [`mark_damaged`](Self::mark_damaged).
+    pub async fn clear_damage(&self, chain: u64) -> Result<()> {
+        self.store.delete(&layout::mark(chain, DAMAGED)).await
     }
 
     /// The last sign of an idle archiver. `None` if there is none, or it is damaged.

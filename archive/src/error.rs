@@ -1,6 +1,6 @@
 //! What can go wrong, and what to do about it.
 
-use std::fmt;
+use std::{fmt, ops::Range};
 
 use serde::Serialize;
 
@@ -173,4 +173,20 @@ pub struct Span {
     pub from_offset: u64,
     /// One more than the last offset.
     pub to_offset: u64,
+}
+
+impl Span {
+    /// Its offsets.
+    #[must_use]
+    pub fn offsets(&self) -> Range<u64> {
+        self.from_offset..self.to_offset
+    }
+
+    /// Its part within these offsets, which may be empty.
+    #[must_use]
+    pub fn within(&self, offsets: &Range<u64>) -> Self {
+        let from_offset = self.from_offset.max(offsets.start);
+        let to_offset = self.to_offset.min(offsets.end).max(from_offset);
+        Self { from_offset, to_offset, ..self.clone() }
+    }
 }

@@ -23,6 +23,30 @@ pub(crate) enum Indexes {
     Rewrite,
 }
 
+/// A round of which only the header is decoded.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Head {
+    #[prost(message, optional, tag = "1")]
+    header: Option<Header>,
+}
+
+/// What the object of a round can be decoded as.
+pub(crate) trait Headed: prost::Message + Default + 'static {
+    fn head(&self) -> Option<&Header>;
+}
+
+impl Headed for Head {
+    fn head(&self) -> Option<&Header> {
+        self.header.as_ref()
+    }
+}
+
+impl Headed for Round {
+    fn head(&self) -> Option<&Header> {
+        self.header.as_ref()
+    }
+}
+
 impl Archive {
     /// The state at a round.
     pub async fn point(&self, chain: u64, round: u64) -> Result<Point> {
@@ -47,8 +71,13 @@ impl Archive {
                 Err(damage) => tracing::warn!(%damage, "an older chain is damaged"),
             }
         }
-        // A full copy is completed long after its cut, so an older chain may be more current.
-        candidates.sort_by_key(|header| std::cmp::Reverse(header.cuts_requested_ms()));
+        // Chains count by number, because an older one may have times from a wrong clock. But a
+        // full copy is completed long after its cut, so the previous chain may be more current.
+        if let [newer, older, ..] = &candidates[..]
+            && self.is_ahead(older, newer)
+        {
+            candidates.swap(0, 1);
+        }
         for Header { chain, round, .. } in candidates {
             // Only a newer chain makes up for damage.
             if first_damage.as_ref().is_some_and(|damage: &Damage| damage.chain > chain) {
@@ -60,6 +89,15 @@ impl Archive {
             };
         }
         first_damage.map_or(Ok(None), |damage| Err(damage.into()))
+    }
+
+    /// Whether one round has later cuts of the same cluster than the other.
+    fn is_ahead(&self, one: &Header, other: &Header) -> bool {
+        let pairs = || one.positions.iter().zip(&other.positions);
+        self.manifest().cluster_of(one.chain) == self.manifest().cluster_of(other.chain)
+            && one.cuts_requested_ms() > other.cuts_requested_ms()
+            && pairs().all(|(one, other)| one.log_index >= other.log_index)
+            && pairs().any(|(one, other)| one.log_index > other.log_index)
     }
 
     /// The state one round later, in the same chain. `None` at its end.
@@ -74,7 +112,7 @@ impl Archive {
     }
 
     /// A binary search that steps around damaged rounds, unless the result depends on them.
-    async fn round_at(&self, chain: u64, time_ms: u64) -> Result<Option<Header>> {
+    pub(crate) async fn round_at(&self, chain: u64, time_ms: u64) -> Result<Option<Header>> {
         let (mut found, mut low, mut high) = (None, 1, self.last_round(chain).await? + 1);
         'search: while low < high {
             let middle = if time_ms == u64::MAX { high - 1 } else { low.midpoint(high) };
@@ -155,23 +193,37 @@ impl Archive {
     }
 
     pub(crate) async fn round(&self, chain: u64, number: u64) -> Result<Loaded<Round>> {
-        let round = self.load::<Round>(layout::round(chain, number), chain, Some(number)).await?;
-        if round.message.header.as_ref().is_none_or(|h| (h.chain, h.round) != (chain, number)) {
-            return Err(bad_round(chain, number, "it is another round").into());
-        }
-        Ok(round)
+        self.either_copy(chain, number).await
     }
 
     pub(crate) async fn header(&self, chain: u64, round: u64) -> Result<Header> {
-        /// A round of which nothing else is decoded.
-        #[derive(Clone, PartialEq, prost::Message)]
-        struct Head {
-            #[prost(message, optional, tag = "1")]
-            header: Option<Header>,
+        let head = self.either_copy::<Head>(chain, round).await?.message;
+        Ok(head.header.expect("loading checks the header"))
+    }
+
+    /// A round, or its copy if it is damaged. If both are, the error names the round.
+    async fn either_copy<M: Headed>(&self, chain: u64, number: u64) -> Result<Loaded<M>> {
+        let original = self.round_in(layout::round(chain, number), chain, number).await;
+        let damage = match split_damage(original)? {
+            Ok(round) => return Ok(round),
+            Err(damage) => damage,
+        };
+        let copy = self.round_in(layout::round_copy(chain, number), chain, number).await;
+        split_damage(copy)?.map_err(|_| damage.into())
+    }
+
+    /// Reads an object that must have this round.
+    pub(crate) async fn round_in<M: Headed>(
+        &self,
+        name: String,
+        chain: u64,
+        number: u64,
+    ) -> Result<Loaded<M>> {
+        let round = self.load::<M>(name.clone(), chain, Some(number)).await?;
+        if round.message.head().is_none_or(|h| (h.chain, h.round) != (chain, number)) {
+            return Err(Damage::new(name, "it is another round", chain, Some(number)).into());
         }
-        let head = self.load::<Head>(layout::round(chain, round), chain, Some(round)).await?;
-        let header = head.message.header.filter(|h| (h.chain, h.round) == (chain, round));
-        header.ok_or_else(|| bad_round(chain, round, "it is another round").into())
+        Ok(round)
     }
 
     pub(crate) async fn index(&self, chain: u64, period: u64) -> Result<Point> {

@@ -14,6 +14,9 @@
 //! | read the records up to a round | [`Archive::batches`] | `blocks` |
 //! | read the rows of tables | [`Archive::rows`] | `rows` |
 //! | read from an offset or a time | [`Lookup`] | `lookup`, `cache` |
+//! | find the records of a log's ancestors | [`Archive::endings`] | `endings`, `point` |
+//! | keep a chain during a restore | [`Archive::pin`] | `pins` |
+//! | read around damage | [`Salvaged`], [`Survey`] | `salvage` |
 //! | find damage | [`Verifier`] | `verify` |
 //!
 //! `codec` turns objects and blocks into bytes, and `layout` names them. Everything that is
@@ -28,6 +31,7 @@ mod chains;
 mod checked;
 mod codec;
 mod draft;
+mod endings;
 mod error;
 mod forks;
 mod history;
@@ -36,9 +40,11 @@ mod layout;
 mod lookup;
 mod missing;
 mod packer;
+mod pins;
 pub mod planted;
 mod point;
 mod rows;
+mod salvage;
 mod store;
 mod task;
 #[cfg(test)]
@@ -58,6 +64,7 @@ pub use crate::{
     error::{Damage, Error, Result, Span},
     lookup::{Answer, Lookup},
     point::{Log, Point},
+    salvage::{Salvaged, Survey},
     store::{Store, StoreOptions},
     verify::{Step, Verifier},
     writer::{Committed, Outcome, Writer},

@@ -1,16 +1,17 @@
 //! Random access to the records of logs that still exist, for the reads that nodes serve.
 
 mod heads;
+mod holders;
 
 use std::{fmt, ops::Range, sync::Arc};
 
 use futures::{FutureExt, future::BoxFuture};
-use quorate_proto::v1::StoredBatch;
+use quorate_proto::v1::{LogInfo, StoredBatch};
 use tokio::sync::OnceCell;
 
-use self::heads::{Heads, Snapshot};
+use self::{heads::Heads, holders::Holder};
 use crate::{
-    Archive, Error, Located, Point, Result, Store, blocks, cache::Cache, codec,
+    Archive, Error, Located, LogBatches, Point, Result, Store, blocks, cache::Cache, codec,
     error::split_damage, packer::BLOCK_BYTES,
 };
 
@@ -33,7 +34,8 @@ pub enum Answer<T> {
     NotYet,
 }
 
-/// Finds archived records by offset or time. Clones share a cache.
+/// Finds archived records by offset or time, also those that a log has inherited.
+/// Clones share a cache.
 #[derive(Clone)]
 pub struct Lookup(Arc<Shared>);
 
@@ -46,12 +48,17 @@ struct Shared {
     indexes: Cache<(u64, u64), Point>,
     /// By log, chain and period. They keep a reader going when whole indexes are evicted.
     extracts: Cache<(Key, u64, u64), Extract>,
+    /// By log and chain.
+    ancestors: Cache<(Key, u64), Vec<Arc<Point>>>,
     /// By log, chain and offsets.
     chunks: Cache<(Key, u64, Range<u64>), Vec<StoredBatch>>,
 }
 
 /// The name and incarnation of a log.
 type Key = (String, u64);
+
+/// Looks for something among a log's records.
+type Search<'a, T> = dyn Fn(Vec<Holder>) -> BoxFuture<'a, Result<Option<T>>> + Sync + 'a;
 
 /// What a period says about one log.
 struct Extract {
@@ -64,10 +71,19 @@ impl Extract {
     fn new(point: &Point, key: &Key) -> (Self, usize) {
         let log = point.incarnation(&key.0, key.1);
         let end = log.map(|log| (log.info.next_offset, log.info.last_timestamp_ms));
+        let mut inherited = point.log(&key.0).into_iter().flat_map(|log| &log.inherited);
+        // An incarnation that has a successor has reached all that it ever will.
+        let has_successor = inherited.any(|piece| piece.incarnation == key.1);
+        let end = end.or(has_successor.then_some((u64::MAX, u64::MAX)));
         let blocks = blocks::locate(&key.0, key.1, point.blocks.get(key).into_iter().flatten());
         let bytes = blocks.len() * ADDRESS_BYTES;
         (Self { end, chunks: blocks::chunks(blocks, BLOCK_BYTES as u64) }, bytes)
     }
+}
+
+fn memory_of(point: &Point) -> usize {
+    let blocks: usize = point.blocks.values().map(Vec::len).sum();
+    point.size() * ENTRY_BYTES + blocks * ADDRESS_BYTES
 }
 
 fn offsets(chunk: &[Located]) -> Range<u64> {
@@ -90,8 +106,9 @@ impl Lookup {
             archive: OnceCell::new(),
             heads: Heads::default(),
             read_ahead: READ_AHEAD.min(chunk_bytes / BLOCK_BYTES / 2),
-            indexes: Cache::new(cache_bytes / 4),
+            indexes: Cache::new(cache_bytes / 16 * 3),
             extracts: Cache::new(cache_bytes / 8),
+ ancestors: Cache::new(cache_bytes / 16),
             chunks: Cache::new(chunk_bytes),
         }))
     }
@@ -107,20 +124,18 @@ impl Lookup {
     }
 
     /// Consecutive batches, beginning with the one that holds `offset`: at least one, and at most
-    /// `max_bytes` if there are more.
+    /// `max_bytes` if there are more. The result names the log under which they are stored.
     pub async fn read(
         &self,
-        log: &str,
-        incarnation: u64,
+        log: &LogInfo,
         offset: u64,
         max_bytes: usize,
-    ) -> Result<Answer<Vec<StoredBatch>>> {
-        let key = &(log.to_owned(), incarnation);
-        self.answer(key, Some(offset), &|heads| {
+    ) -> Result<Answer<LogBatches>> {
+        self.answer(log, Some(offset), &|holders| {
             async move {
                 let mut first_damage = None;
-                for head in &heads.points {
-                    match split_damage(self.read_chain(head, key, offset, max_bytes).await)? {
+                for holder in &holders {
+                    match split_damage(self.read_chain(holder, offset, max_bytes).await)? {
                         Ok(Some(batches)) => return Ok(Some(batches)),
                         Ok(None) => {}
                         Err(damage) => first_damage = first_damage.or(Some(damage)),
@@ -134,18 +149,14 @@ impl Lookup {
     }
 
     /// The first offset of the first archived batch whose timestamp is at least `time_ms`.
-    pub async fn offset_at(
-        &self,
-        log: &str,
-        incarnation: u64,
-        time_ms: u64,
-    ) -> Result<Answer<u64>> {
-        let key = &(log.to_owned(), incarnation);
-        self.answer(key, None, &|heads| {
+    pub async fn offset_at(&self, log: &LogInfo, time_ms: u64) -> Result<Answer<u64>> {
+        self.answer(log, None, &|holders| {
             async move {
                 let mut found = Vec::new();
-                for head in &heads.points {
-                    found.extend(self.offset_in_chain(head, key, time_ms).await?);
+                for holder in &holders {
+                    let first = self.offset_in_chain(&holder.head, &holder.key(), time_ms).await?;
+                    let first = first.map(|first| first.max(holder.span.from_offset));
+                    found.extend(first.filter(|first| holder.has(*first)));
                 }
                 Ok(found.into_iter().min())
             }
@@ -155,14 +166,9 @@ impl Lookup {
     }
 
     /// The lowest archived offset that is not below `offset`.
-    pub async fn first_from(
-        &self,
-        log: &str,
-        incarnation: u64,
-        offset: u64,
-    ) -> Result<Answer<u64>> {
-        self.answer(&(log.to_owned(), incarnation), Some(offset), &|heads| {
-            let ranges = heads.points.iter().flat_map(|head| head.archived(log, incarnation));
+    pub async fn first_from(&self, log: &LogInfo, offset: u64) -> Result<Answer<u64>> {
+        self.answer(log, Some(offset), &|holders| {
+            let ranges = holders.iter().map(|holder| holder.span.offsets());
             let first = ranges.filter(|r| r.end > offset).map(|r| r.start.max(offset)).min();
             std::future::ready(Ok(first)).boxed()
         })
@@ -171,16 +177,10 @@ impl Lookup {
 
     /// The lowest offset from which the archive has every record below `up_to`, if it has the last
     /// of them.
-    pub async fn contiguous_from(
-        &self,
-        log: &str,
-        incarnation: u64,
-        up_to: u64,
-    ) -> Result<Answer<u64>> {
+    pub async fn contiguous_from(&self, log: &LogInfo, up_to: u64) -> Result<Answer<u64>> {
         let Some(last) = up_to.checked_sub(1) else { return Ok(Answer::Absent) };
-        self.answer(&(log.to_owned(), incarnation), Some(last), &|heads| {
-            let ranges = heads.points.iter().flat_map(|head| head.archived(log, incarnation));
-            let mut ranges: Vec<_> = ranges.collect();
+        self.answer_from(log, 0, Some(last), &|holders| {
+            let mut ranges: Vec<_> = holders.iter().map(|holder| holder.span.offsets()).collect();
             ranges.sort_by_key(|range| std::cmp::Reverse(range.end));
             let extend =
                 |from: u64, r: &Range<u64>| if r.end >= from { from.min(r.start) } else { from };
@@ -190,34 +190,48 @@ impl Lookup {
         .await
     }
 
-    /// Searches what is known, then the refreshed archive, and explains a failure to find `offset`.
     async fn answer<'a, T>(
         &self,
-        key: &Key,
+        log: &LogInfo,
         offset: Option<u64>,
-        search: &(dyn Fn(Arc<Snapshot>) -> BoxFuture<'a, Result<Option<T>>> + Sync + 'a),
+        search: &Search<'a, T>,
+    ) -> Result<Answer<T>> {
+        self.answer_from(log, offset.unwrap_or(0), offset, search).await
+    }
+
+    /// Searches what is known, then the refreshed archive, and explains a failure to find `offset`.
+    /// The search needs no records below `from`.
+    async fn answer_from<'a, T>(
+        &self,
+        log: &LogInfo,
+        from: u64,
+        offset: Option<u64>,
+        search: &Search<'a, T>,
     ) -> Result<Answer<T>> {
         let archive = self.archive().await?;
-        let is_covered = archive.manifest().covers(&key.0)
+        let is_covered = archive.manifest().covers(&log.name)
+            // An ancestor may have had another name.
+            || !log.lineage.is_empty()
             // The archive may have been extended since it was opened.
-            || archive.manifest().may_gain(&key.0)
-                && Archive::open(self.0.store.clone()).await?.manifest().covers(&key.0);
+            || archive.manifest().may_gain(&log.name)
+                && Archive::open(self.0.store.clone()).await?.manifest().covers(&log.name);
         if !is_covered {
             return Ok(Answer::Absent);
         }
         // What looks like damage may be a chain that was deleted meanwhile.
         if let Some(heads) = self.0.heads.recent()
-            && let Ok(Some(found)) = split_damage(search(heads).await)?
+            && let Ok(holders) = split_damage(self.holders(&heads, log, from).await)?
+            && let Ok(Some(found)) = split_damage(search(holders).await)?
         {
             return Ok(Answer::Found(found));
         }
         let heads = self.0.heads.refresh(&archive).await?;
-        if let Some(found) = search(heads.clone()).await? {
+        if let Some(found) = search(self.holders(&heads, log, from).await?).await? {
             return Ok(Answer::Found(found));
         }
         let newest = heads.points.first();
-        let answer = match newest.and_then(|head| head.log(&key.0)).map(|log| &log.info) {
-            Some(info) if info.incarnation != key.1 => Answer::OtherIncarnation,
+        let answer = match newest.and_then(|head| head.log(&log.name)).map(|log| &log.info) {
+            Some(info) if info.incarnation != log.incarnation => Answer::OtherIncarnation,
             Some(info) if offset.is_some_and(|offset| offset < info.next_offset) => Answer::Absent,
             _ => Answer::NotYet,
         };
@@ -235,14 +249,15 @@ impl Lookup {
 
     async fn read_chain(
         &self,
-        head: &Point,
-        key: &Key,
+        holder: &Holder,
         offset: u64,
         max_bytes: usize,
-    ) -> Result<Option<Vec<StoredBatch>>> {
-        if !head.archived(&key.0, key.1).iter().any(|range| range.contains(&offset)) {
+    ) -> Result<Option<LogBatches>> {
+        if !holder.has(offset) {
             return Ok(None);
         }
+        let head = &*holder.head;
+        let key = &holder.key();
         let chain = head.header().chain;
         let extract = self.first_period(head, key, |(next_offset, _)| next_offset > offset).await?;
         let first = extract.chunks.partition_point(|chunk| offsets(chunk).end <= offset);
@@ -254,21 +269,34 @@ impl Lookup {
                 tokio::spawn(async move { lookup.chunk(chain, &key, &chunk).await.ok() });
             }
         }
-        let batches = self.chunk(chain, key, chunk).await?;
+        let batches = match split_damage(self.chunk(chain, key, chunk).await)? {
+            Ok(batches) => batches,
+            Err(_) => {
+                // The damage may be in another block of the chunk.
+                let at = chunk.partition_point(|located| located.block.next_offset <= offset);
+                self.chunk(chain, key, &chunk[at..=at]).await?
+            }
+        };
         let (mut found, mut next_offset, mut bytes) = (Vec::new(), offset, 0);
         for batch in &batches[batches.partition_point(|batch| codec::end_of(batch) <= offset)..] {
             bytes += batch.batch.len();
-            if batch.first_offset > next_offset || (bytes > max_bytes && !found.is_empty()) {
+            let is_past_fork = codec::end_of(batch) > holder.span.to_offset;
+ if is_past_fork || batch.first_offset > next_offset || (bytes > max_bytes && !found.is_empty()) {
                 break;
             }
             next_offset = codec::end_of(batch);
             found.push(batch.clone());
         }
-        Ok(Some(found).filter(|found| !found.is_empty()))
+        Ok((!found.is_empty()).then(|| LogBatches {
+            log: key.0.as_str().into(),
+            incarnation: key.1,
+            batches: found,
+            rows: Vec::new(),
+        }))
     }
 
     async fn offset_in_chain(&self, head: &Point, key: &Key, time_ms: u64) -> Result<Option<u64>> {
-        if head.incarnation(&key.0, key.1).is_none_or(|log| log.info.last_timestamp_ms < time_ms) {
+        if head.log(&key.0).is_none_or(|log| log.info.last_timestamp_ms < time_ms) {
             return Ok(None);
         }
         let extract = self.first_period(head, key, |(_, last_ms)| last_ms >= time_ms).await?;
@@ -276,9 +304,7 @@ impl Lookup {
             |chunk: &Vec<Located>| chunk[chunk.len() - 1].block.last_timestamp_ms < time_ms;
         let Some(chunk) = extract.chunks.get(extract.chunks.partition_point(is_older)) else {
             // The records of that time are in a gap, so the answer is whatever follows.
-            let from = extract.end.map_or(0, |(next_offset, _)| next_offset);
-            let ranges = head.archived(&key.0, key.1);
-            return Ok(ranges.iter().find(|range| range.end > from).map(|r| r.start.max(from)));
+            return Ok(extract.end.map(|(next_offset, _)| next_offset));
         };
         if chunk[0].block.first_timestamp_ms >= time_ms {
             return Ok(Some(chunk[0].block.first_offset));
@@ -318,8 +344,7 @@ impl Lookup {
             let archive = self.archive().await?;
             let mut point = archive.last_index(chain, period).await?;
             archive.replay_period(&mut point, period).await?;
-            let blocks: usize = point.blocks.values().map(Vec::len).sum();
-            let bytes = point.size() * ENTRY_BYTES + blocks * ADDRESS_BYTES;
+            let bytes = memory_of(&point);
             Ok::<_, Error>((point, bytes))
         };
         let extract = async {

@@ -1,5 +1,7 @@
 //! The state of all logs at one round, and how a round changes it.
 
+mod ancestry;
+
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
@@ -206,7 +208,7 @@ impl Point {
         Ok(())
     }
 
-    fn merge(&mut self, round: Round, hash: Bytes) {
+    pub(crate) fn merge(&mut self, round: Round, hash: Bytes) {
         if self.header.ends_period {
             self.blocks.clear();
         }

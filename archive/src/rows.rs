@@ -23,6 +23,20 @@ impl Log {
         self.contiguous_from > cleanup.first_offset && self.current_rows().is_none()
     }
 
+    /// Where a table's rows below an offset come from: stored rows, and then records.
+    #[must_use]
+    pub fn row_spans(&self, to_offset: u64) -> [Span; 2] {
+        // Records take precedence: a topic may not have built its rows for them yet, and doesn't
+        // export the replaced rows of records that are still in its log.
+        let rows_end = self.contiguous_from.min(to_offset);
+        [0..rows_end, rows_end..to_offset].map(|offsets| Span {
+            log: self.info.name.clone(),
+            incarnation: self.info.incarnation,
+            from_offset: offsets.start,
+            to_offset: offsets.end,
+        })
+    }
+
     /// Rows from before a gap don't count: it may have changed or deleted any of them.
     fn current_rows(&self) -> Option<&StoredRows> {
         self.rows.as_deref().filter(|rows| rows.to_offset >= self.contiguous_from)
@@ -44,34 +58,59 @@ impl Archive {
         point: &Point,
         tables: impl IntoIterator<Item = (&'a Log, u64)>,
     ) -> BoxStream<'static, Result<LogBatches>> {
-        let (mut stored, mut below, mut records) = (Vec::new(), Vec::new(), Vec::new());
+        let mut stored = Vec::new();
+        let mut records = Vec::new();
         for (log, to_offset) in tables {
-            let (name, incarnation) = (&log.info.name, log.info.incarnation);
-            let span =
-                |from_offset| Span { log: name.clone(), incarnation, from_offset, to_offset };
-            let rows = log.current_rows();
-            let located = rows.map(|rows| rows.locate(name, incarnation)).unwrap_or_default();
-            // Records take precedence: a topic may not have built its rows for them yet, and doesn't
-            // export the replaced rows of records that are still in its log.
-            let rows_end = log.contiguous_from.min(to_offset);
-            stored.extend(located.into_iter().filter(|l| l.block.first_offset < rows_end));
-            below.push(Span { to_offset: rows_end, ..span(0) });
-            records.push(span(log.contiguous_from));
+            let [of_rows, of_records] = log.row_spans(to_offset);
+            stored.push(of_rows);
+            records.push(of_records);
         }
-        blocks::sort(&mut stored);
-        let (chain, wanted) = (point.header().chain, blocks::wanted(records.clone()));
-        let stored = self.read(chain, stream::iter([Ok(stored)]).boxed(), blocks::wanted(below));
+        self.stored_rows(point, stored).chain(self.records_as_rows(point, records)).boxed()
+    }
+
+    /// The stored rows within the spans.
+    pub fn stored_rows(
+        &self,
+        point: &Point,
+        spans: Vec<Span>,
+    ) -> BoxStream<'static, Result<LogBatches>> {
+        let located = stream::iter([Ok(locate(point, &spans))]).boxed();
+        self.read(point.header().chain, located, blocks::wanted(spans))
+    }
+
+    /// The records within the spans, as rows.
+    pub fn records_as_rows(
+        &self,
+        point: &Point,
+        spans: Vec<Span>,
+    ) -> BoxStream<'static, Result<LogBatches>> {
+        let chain = point.header().chain;
+        let wanted = blocks::wanted(point.as_stored(spans.clone()));
         if wanted.is_empty() {
             // Looking for records would read every index of the chain.
-            return stored;
+            return stream::empty().boxed();
         }
-        let records = self.batches(point, records).and_then(move |mut found| {
+        let rows = self.batches(point, spans).and_then(move |mut found| {
             let decoded = decode(chain, &mut found);
             found.trim(&wanted);
             std::future::ready(decoded.map(|()| found))
         });
-        stored.chain(records).boxed()
+        rows.boxed()
     }
+}
+
+/// The blocks of stored rows that overlap the spans.
+pub(crate) fn locate(point: &Point, spans: &[Span]) -> Vec<Located> {
+    let mut found = Vec::new();
+    for span in spans {
+        let rows = point.incarnation(&span.log, span.incarnation).and_then(Log::current_rows);
+        let located = rows.map(|rows| rows.locate(&span.log, span.incarnation)).unwrap_or_default();
+        found.extend(located.into_iter().filter(|Located { block, .. }| {
+            block.first_offset.max(span.from_offset) < block.next_offset.min(span.to_offset)
+        }));
+    }
+    blocks::sort(&mut found);
+    found
 }
 
 /// Turns the batches into rows.

@@ -52,6 +52,7 @@ impl Verifier {
             let begun = archive.load::<Mark>(layout::begun(chain), chain, None).await;
             unreported.extend(split_damage(begun)?.err());
             if archive.chain_numbers().await?.last() == Some(&chain) {
+                unreported.extend(archive.manifest_damage().await?);
                 let heartbeat = archive.load::<Heartbeat>(layout::HEARTBEAT.into(), chain, None);
                 let damage = split_damage(heartbeat.await)?.err();
                 unreported.extend(damage.filter(|damage| damage.problem != Damage::MISSING));
@@ -74,7 +75,8 @@ impl Verifier {
         })
     }
 
-    /// Rewrites the indexes that are missing or damaged. They are still reported.
+    /// Rewrites the indexes and the copies of rounds that are missing or damaged.
+    /// They are still reported.
     #[must_use]
     pub fn repair_indexes(self) -> Self {
         Self { repairs_indexes: true, ..self }
@@ -130,7 +132,25 @@ impl Verifier {
 
     async fn check_round(&mut self) -> Result<u64> {
         let (chain, number) = (self.chain, self.round + 1);
-        let round = split_damage(self.archive.round(chain, number).await)?;
+        let names = [layout::round(chain, number), layout::round_copy(chain, number)];
+        let original = self.archive.round_in::<Round>(names[0].clone(), chain, number);
+        let copy = self.archive.round_in::<Round>(names[1].clone(), chain, number);
+        let (original, copy) = futures::join!(original, copy);
+        let mut redundant = None;
+        let round = match (split_damage(original)?, split_damage(copy)?) {
+            // Earlier releases wrote no copy, and neither does an archiver that dies after its commit.
+            (Ok(round), Err(damage)) => {
+                self.repair(&names[0], &names[1]).await;
+                redundant = Some(damage).filter(|damage| damage.problem != Damage::MISSING);
+                Ok(round)
+            }
+            (Err(damage), Ok(round)) => {
+                self.repair(&names[1], &names[0]).await;
+                redundant = Some(damage);
+                Ok(round)
+            }
+            (round, _) => round,
+        };
         let header = round.as_ref().ok().and_then(|round| round.message.header.clone());
         let period = header.as_ref().map_or(self.period, |header| header.period);
         // For a damaged round, the index tells what it contained.
@@ -139,6 +159,7 @@ impl Verifier {
             false => None,
         };
         // No request has failed, so the step takes effect.
+        self.unreported.extend(redundant.map(|damage| Damage { round: None, ..damage }));
         self.round = number;
         self.period = header.map_or(period, |header| header.next_period());
         match round {
@@ -154,6 +175,21 @@ impl Verifier {
                 self.skip(damage, index.and_then(Result::ok));
                 Ok(0)
             }
+        }
+    }
+
+    /// Replaces one copy of a round with the other. After a failure, the next walk tries again.
+    async fn repair(&self, intact: &str, damaged: &str) {
+        if !self.repairs_indexes {
+            return;
+        }
+        let store = &self.archive.store;
+        let copied = match store.get(intact).await {
+            Ok(Some(object)) => store.put(damaged, object).await,
+            other => other.map(drop),
+        };
+        if let Err(error) = copied {
+            tracing::warn!(%error, object = %damaged, "can't repair a round");
         }
     }
 

@@ -307,7 +307,8 @@ fn read_archive(archive: Arc<dyn Archive>) -> ReadArchive {
         let archive = archive.clone();
         Box::pin(async move {
             let batches = archive.batches(&log, offset).await;
-            batches.map(Option::unwrap_or_default).map_err(|why| why.into_status().message().into())
+            let batches = batches.map(|found| found.unwrap_or_default().batches);
+ batches.map_err(|why| why.into_status().message().into())
         })
     })
 }

@@ -39,7 +39,7 @@ use tonic::Status;
 #[cfg(feature = "archive")]
 pub use self::archive::StoredArchive;
 pub use self::{
-    archive::{Archive, ArchiveReads},
+    archive::{Archive, ArchiveReads, Batches},
     verbatim::Verbatim,
 };
 pub(super) use self::{

@@ -260,7 +260,7 @@ impl Tail {
         let header = header(&self.context, self.group, &view.provenance, Some(log));
         let applied = view.provenance.applied;
         drop(view);
-        let batches = archived.step(&self.context, log, cursor);
+        let batches = archived.step(&self.context, &self.credentials, log, cursor);
         let batches = batches.map_err(|error| error.decided_by(header.clone()))?;
         let header = header_due.then_some(header);
         if !self.message(header, (batches, cursor.next), applied, log.incarnation).await? {

@@ -19,8 +19,16 @@ const SLOTS: usize = 8;
 /// A store that stops answering frees its slot after this time.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The seam to the cluster's archive. All methods concern only the incarnation of `log`, and return `None` if the
-/// archive has no such record. If they can't tell, they fail.
+/// Records from the archive.
+#[derive(Debug, Default)]
+pub struct Batches {
+    pub batches: Vec<wire::StoredBatch>,
+    /// The name under which they were archived, if the log was restored under another one.
+    pub original: Option<String>,
+}
+
+/// The seam to the cluster's archive. All methods concern only the records of `log`, including those
+/// that it has inherited, and return `None` if the archive has none. If they can't tell, they fail.
 #[async_trait]
 pub trait Archive: Send + Sync {
     /// Consecutive batches, about one message of them. The first one holds `offset`.
@@ -28,7 +36,7 @@ pub trait Archive: Send + Sync {
         &self,
         log: &LogDescription,
         offset: Offset,
-    ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError>;
+    ) -> Result<Option<Batches>, ApiError>;
 
     /// The first archived record with this offset or a higher one.
     async fn first_from(
@@ -51,6 +59,8 @@ pub(super) struct Fetched {
     pub from: Offset,
     /// Empty if `from` is the local start offset.
     pub batches: Vec<wire::StoredBatch>,
+    /// As in [`Batches`].
+    pub original: Option<String>,
 }
 
 /// A node's access to the archive.
@@ -105,9 +115,9 @@ async fn find(
     let mut from = wanted.max(floor(log));
     // After a gap the records are fetched too, which proves that a reader can continue there.
     while from < local {
-        if let Some(batches) = archive.batches(log, from).await? {
+        if let Some(Batches { batches, original }) = archive.batches(log, from).await? {
             return match are_consecutive(&batches, from) {
-                true => Ok(Fetched { from, batches }),
+                true => Ok(Fetched { from, batches, original }),
                 false => Err(ApiError::archive_damaged(&format!(
                     "its batches at offset {from} are out of order"
                 ))),
@@ -115,7 +125,7 @@ async fn find(
         }
         from = archive.first_from(log, Offset(from.0 + 1)).await?.unwrap_or(local);
     }
-    Ok(Fetched { from: local, batches: Vec::new() })
+    Ok(Fetched { from: local, batches: Vec::new(), original: None })
 }
 
 /// Whether the first batch holds `from`, and each of the others begins where the previous one ends.
@@ -150,12 +160,12 @@ mod tests {
             &self,
             _: &LogDescription,
             offset: Offset,
-        ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
+        ) -> Result<Option<Batches>, ApiError> {
             self.reads.fetch_add(1, Ordering::Relaxed);
             runtime::sleep(self.delay).await;
             let batch =
                 wire::StoredBatch { first_offset: offset.0, count: 1, ..Default::default() };
-            Ok(self.offsets.contains(&offset.0).then(|| vec![batch]))
+            Ok(self.offsets.contains(&offset.0).then(|| Batches { batches: vec![batch], original: None }))
         }
 
         async fn first_from(

@@ -24,13 +24,14 @@ use quorate_state_machine::{
 use tokio::sync::oneshot;
 
 use self::fetch::Fetched;
-pub use self::fetch::{Archive, ArchiveReads};
+pub use self::fetch::{Archive, ArchiveReads, Batches};
 pub(super) use self::serve::read;
 #[cfg(feature = "archive")]
 pub use self::store::StoredArchive;
 use super::{LogQuery, cursor::Cursor, source::Source, view_of_log};
 use crate::{
     api::{
+        access::Credentials,
         context::{Context, Deadline},
         errors::ApiError,
     },
@@ -126,6 +127,7 @@ impl Archived {
     pub(super) fn step(
         &mut self,
         context: &Context,
+        credentials: &Credentials,
         log: &LogDescription,
         cursor: &mut Cursor,
     ) -> Result<Vec<wire::StoredBatch>, ApiError> {
@@ -134,7 +136,12 @@ impl Archived {
         let readable = match self.fetched.take().filter(|fetched| fetched.from >= floor) {
             _ if floor == log.start_offset => log.start_offset,
             None => return Ok(Vec::new()),
-            Some(Fetched { from, batches }) if from == cursor.next => {
+            Some(Fetched { from, batches, original }) if from == cursor.next => {
+                // The writer of a copy states its lineage, so that must give no access to other logs.
+                if let Some(log) = original {
+                    let read = wire::ReadRequest { log, ..wire::ReadRequest::default() };
+                    context.access.authorize(context, credentials, &read)?;
+                }
                 let batches = cursor.step_over(batches);
                 context.metrics.batches_read("archive", batches.len());
                 return Ok(batches);

@@ -114,7 +114,7 @@ impl Read {
         let Self { context, replica, credentials, request, group, cursor, archived } = self;
         check_running(context, replica, credentials, request)?;
         if cursor.next < log.start_offset {
-            let batches = archived.step(context, log, cursor);
+            let batches = archived.step(context, credentials, log, cursor);
             return batches.map_err(|error| {
                 error.decided_by(header(context, *group, &view.provenance, Some(log)))
             });

@@ -7,13 +7,13 @@ use quorate_archive::{Answer, Error, Lookup, Store, StoreOptions};
 use quorate_proto::v1 as wire;
 use quorate_state_machine::{
     outcome::LogDescription,
-    types::{Offset, TimestampMs},
+    types::{GroupId, Offset, TimestampMs},
 };
 use tokio::sync::Mutex;
 
-use super::Archive;
+use super::{Archive, Batches};
 use crate::{
-    api::{errors::ApiError, read::cursor::MESSAGE_BYTES},
+    api::{errors::ApiError, logs, read::cursor::MESSAGE_BYTES},
     config, runtime,
 };
 
@@ -56,31 +56,39 @@ impl StoredArchive {
 
     /// Loads the newest index before the first read needs it. Wrong settings then show in the node's log at its start.
     pub async fn warm_up(&self) {
-        let refreshed = async { self.lookup().await?.refresh().await }.await;
+        let refreshed = async {
+            let lookup = self.lookup().await?;
+            lookup.refresh().await?;
+            self.check_own(&lookup).await
+        }.await;
         if let Err(error) = refreshed {
             self.failed(&error).await;
         }
     }
 
     async fn lookup(&self) -> Result<Lookup, Error> {
-        let lookup = {
-            let mut opened = self.lookup.lock().await;
-            match &*opened {
-                Some(lookup) => lookup.clone(),
-                None => {
-                    let (url, options) = (self.url.clone(), self.options.clone());
-                    let store = runtime::blocking(move || Store::new(&url, &options)).await?;
-                    opened.insert(Lookup::new(store, self.cache_bytes)).clone()
-                }
-            }
-        };
+        let mut opened = self.lookup.lock().await;
+        if let Some(lookup) = &*opened {
+            return Ok(lookup.clone());
+        }
+        let url = self.url.clone();
+        let options = self.options.clone();
+        let store = runtime::blocking(move || Store::new(&url, &options)).await?;
+        Ok(opened.insert(Lookup::new(store, self.cache_bytes)).clone())
+    }
+
+    /// Another cluster's archive can supply records, but can't show that this cluster's are gone.
+    async fn check_own(&self, lookup: &Lookup) -> Result<(), Error> {
         let archive = lookup.archive().await?;
         if !archive.manifest().is_of(&self.cluster) {
             let (location, other) = (archive.location(), &archive.manifest().cluster_id);
-            let problem = format!("{location} is the archive of another cluster, {other}");
+            let problem = format!(
+                "{location} is the archive of another cluster, {other}, so it has only the records \
+                 that were restored or mirrored from there"
+            );
             return Err(Error::BadOption { problem });
         }
-        Ok(lookup)
+        Ok(())
     }
 
     /// Logs a failure. After one that waiting does not fix, the next read starts over, so that new credentials or a
@@ -92,7 +100,15 @@ impl StoredArchive {
         }
     }
 
-    async fn answer<T>(&self, answer: Result<Answer<T>, Error>) -> Result<Option<T>, ApiError> {
+    /// `is_inherited`: the question is about records from before the log's last fork.
+    async fn answer<T>(
+        &self,
+        mut answer: Result<Answer<T>, Error>,
+        is_inherited: bool,
+    ) -> Result<Option<T>, ApiError> {
+        if !is_inherited && !matches!(answer, Ok(Answer::Found(_)) | Err(_)) {
+            answer = async { self.check_own(&self.lookup().await?).await }.await.and(answer);
+        }
         let error = match answer {
             Ok(Answer::Found(found)) => return Ok(Some(found)),
             // The cluster has dropped these records, so no later round will bring them.
@@ -110,17 +126,30 @@ impl StoredArchive {
     }
 }
 
+/// The log as an archive knows it. Lookups ignore the group.
+fn identity(log: &LogDescription) -> wire::LogInfo {
+    logs::info(GroupId(0), log)
+}
+
+/// Whether the log has inherited all records below this offset.
+fn inherits_below(log: &LogDescription, end: Offset) -> bool {
+    log.lineage.last().is_some_and(|fork| end <= fork.next_offset)
+}
+
 #[async_trait]
 impl Archive for StoredArchive {
     async fn batches(
         &self,
         log: &LogDescription,
         offset: Offset,
-    ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
-        let (name, incarnation) = (log.name.as_str(), log.shown().0);
-        let read =
-            async { self.lookup().await?.read(name, incarnation, offset.0, MESSAGE_BYTES).await };
-        self.answer(read.await).await
+    ) -> Result<Option<Batches>, ApiError> {
+        let info = identity(log);
+        let read = async { self.lookup().await?.read(&info, offset.0, MESSAGE_BYTES).await };
+        let found = self.answer(read.await, inherits_below(log, Offset(offset.0 + 1))).await?;
+        Ok(found.map(|found| Batches {
+            original: (*found.log != *info.name).then(|| found.log.to_string()),
+            batches: found.batches,
+        }))
     }
 
     async fn first_from(
@@ -128,9 +157,9 @@ impl Archive for StoredArchive {
         log: &LogDescription,
         offset: Offset,
     ) -> Result<Option<Offset>, ApiError> {
-        let (name, incarnation) = (log.name.as_str(), log.shown().0);
-        let first = async { self.lookup().await?.first_from(name, incarnation, offset.0).await };
-        Ok(self.answer(first.await).await?.map(Offset))
+        let info = identity(log);
+        let first = async { self.lookup().await?.first_from(&info, offset.0).await };
+        Ok(self.answer(first.await, inherits_below(log, log.start_offset)).await?.map(Offset))
     }
 
     async fn first_since(
@@ -138,8 +167,8 @@ impl Archive for StoredArchive {
         log: &LogDescription,
         time: TimestampMs,
     ) -> Result<Option<Offset>, ApiError> {
-        let (name, incarnation) = (log.name.as_str(), log.shown().0);
-        let first = async { self.lookup().await?.offset_at(name, incarnation, time.0).await };
-        Ok(self.answer(first.await).await?.map(Offset))
+        let info = identity(log);
+        let first = async { self.lookup().await?.offset_at(&info, time.0).await };
+        Ok(self.answer(first.await, inherits_below(log, log.start_offset)).await?.map(Offset))
     }
 }
