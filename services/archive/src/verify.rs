@@ -1,6 +1,6 @@
 //! `quorate archive verify`: reads a whole archive, and names what is damaged.
 
-use quorate_archive::{Archive, Damage, Error, Span, Verifier};
+use quorate_archive::{Archive, Chain, Damage, Error, Span, Verifier};
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -42,7 +42,7 @@ pub async fn run(args: &Location, global: &Global, output: Output) -> Result<Exi
     let store = args::store(args.url(), &args.store, global, false)?;
     let mut document = Document { location: store.location().to_owned(), ..Document::default() };
     let mut run_command = None;
-    let damage = match Archive::open(store).await {
+    let damage = match Archive::open_damaged(store).await {
         Ok(archive) => {
             let run_command = run_command.insert(args.store.run_command(&archive));
             check(&archive, run_command, &mut document, output).await?
@@ -67,8 +67,14 @@ async fn check(
     let mut found = Vec::new();
     for chain in &chains {
         match check_chain(archive, chain.number, document, &mut found, &progress).await {
+            Ok(()) => {
+                let harms = |damage: &Damage| damage.chain == chain.number && damage.round.is_some();
+                if !found.iter().any(harms) {
+                    record_intact(archive, chain, output).await;
+                }
+            }
             // An archiver has deleted the chain meanwhile.
-            Ok(()) | Err(Error::NoSuchRound { .. }) => {}
+            Err(Error::NoSuchRound { .. }) => {}
             Err(error) => return Err(failure(error)),
         }
     }
@@ -90,6 +96,23 @@ async fn check(
         }
     }
     Ok(found)
+}
+
+/// Removes a mark that is out of date, and records the verification for `archive status`.
+async fn record_intact(archive: &Archive, chain: &Chain, output: Output) {
+    let number = chain.number;
+    if chain.damaged.is_some() {
+        output.note(&match archive.clear_damage(number).await {
+            Ok(()) => format!("Chain {number} is intact, so its mark is removed."),
+            Err(error) => format!("warning: chain {number} stays marked: {}", failure(error)),
+        });
+    }
+    if chain.last_round > 0
+        && let Err(error) = archive.record_verification(number, chain.last_round, units::now_ms()).await
+    {
+        let why = failure(error);
+        output.note(&format!("warning: can't record that chain {number} is verified: {why}"));
+    }
 }
 
 async fn check_chain(
@@ -129,7 +152,7 @@ fn text(document: &Document, run_command: Option<&str>) -> String {
     let result = match (document.damage.len(), run_command) {
         (0, _) => "no damage".to_owned(),
         (count, Some(run)) if document.damage.iter().any(|damage| damage.round.is_some()) => {
-            format!("{count} damaged. {run} replaces a damaged chain that is in use")
+            format!("{count} damaged. {run} replaces a damaged chain that is in use, and a restore with --skip-damaged gets all that is intact")
         }
         (count, _) => format!("{count} damaged"),
     };

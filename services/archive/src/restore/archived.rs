@@ -1,16 +1,17 @@
-//! The logs of one round of an archive, and the records that `--exact` and `--all-history` add.
+//! The logs of one round of an archive, and the records that `--exact` adds.
 
 use std::{collections::BTreeMap, ops::Range};
 
 use futures::StreamExt;
-use quorate_archive::{Archive, Chain, Error, Point, Span, planted};
+use quorate_archive::{Archive, Chain, Damage, Error, Point, Salvaged, Span, planted};
 use quorate_kit::exit::Failure;
 
 use super::{
     RestoreArgs,
     label::Label,
     names,
-    plan::{self, Log},
+    parts::{self, Kind, Part},
+    plan::{self, Log, Stage},
     point::{self, explained},
 };
 use crate::{
@@ -23,7 +24,7 @@ pub(super) type Round = (u64, u64);
 
 pub(super) struct Archived {
     pub archive: Archive,
-    chains: Vec<Chain>,
+    pub chains: Vec<Chain>,
     /// The round that is restored.
     pub round: Round,
     /// That round, and the others that records are read from.
@@ -32,13 +33,26 @@ pub(super) struct Archived {
     pub exact_ms: Option<u64>,
     /// `--at`, unless an earlier run has chosen the round.
     pub at_ms: Option<u64>,
+    /// The rounds whose changes `round` lacks, because they have no intact copy.
+    pub lost_rounds: Vec<Damage>,
+    /// The damaged data objects that a check has found.
+    pub damage: Vec<Damage>,
 }
 
-fn round_of(point: &Point) -> Round {
+pub(super) fn round_of(point: &Point) -> Round {
     (point.header().chain, point.header().round)
 }
 
-pub(super) fn span(log: &Log, offsets: Range<u64>) -> Span {
+/// The parts that supply a table's rows below an offset.
+pub(super) fn row_parts(round: Round, table: &quorate_archive::Log, to_offset: u64) -> Vec<Part> {
+    let [stored, records] = table.row_spans(to_offset);
+    let mut parts =
+        vec![Part::new(Kind::StoredRows, round, stored), Part::new(Kind::RowRecords, round, records)];
+    parts::join(&mut parts);
+    parts
+}
+
+fn span(log: &Log, offsets: Range<u64>) -> Span {
     let (from_offset, to_offset) = (offsets.start, offsets.end);
     Span { log: log.info.name.clone(), incarnation: log.info.incarnation, from_offset, to_offset }
 }
@@ -53,17 +67,24 @@ impl Archived {
     ) -> Result<Self, Failure> {
         let chains = archive.chains().await.map_err(failure)?;
         let at_ms = args.at_ms().filter(|_| earlier.is_none());
-        let (point, exact_ms) = match earlier {
-            None => (point::at(&archive, &chains, at_ms).await?, at_ms.filter(|_| args.exact)),
-            Some(label) => match archive.point(label.chain, label.round).await {
+        let exact_ms = match earlier {
+            None => at_ms.filter(|_| args.exact),
+            Some(label) => Some(label.exact_ms).filter(|ms| *ms > 0),
+        };
+        let Salvaged { point, lost: lost_rounds } = match (earlier, args.round) {
+            (None, None) => point::at(&archive, &chains, at_ms).await?,
+            (None, Some(number)) => point::numbered(&archive, &chains, number).await?,
+            (Some(label), _) => match archive.salvage(label.chain, label.round).await {
                 Err(gone @ Error::NoSuchRound { .. }) => {
                     return Err(plan::cannot_continue(failure(gone)));
                 }
-                loaded => {
-                    (explained(&archive, loaded).await?, Some(label.exact_ms).filter(|ms| *ms > 0))
-                }
+                loaded => explained(&archive, loaded).await?,
             },
         };
+        notes.extend(lost_rounds.iter().map(describe_lost));
+        if archive.manifest().id.is_empty() {
+            notes.push("archive.json is damaged or missing, which affects no record".to_owned());
+        }
         if let Some(time) = args.at.as_ref().and_then(|at| at.moment.interpreted_as.as_ref()) {
             notes.push(format!("--at is taken as {time}"));
         }
@@ -71,13 +92,15 @@ impl Archived {
             notes.push(format!("in this round of the archive, {}", groups::describe(missing)));
         }
         let round = round_of(&point);
-        let this =
-            Self { archive, chains, round, points: [(round, point)].into(), exact_ms, at_ms };
-        if let Some(damage) = this.chain().and_then(|chain| chain.damaged.as_ref()) {
-            let damage = printable(damage);
-            notes.push(format!("this chain has damage, which may stop the restore: {damage}"));
-        }
-        Ok(this)
+        let points = [(round, point)].into();
+        Ok(Self { archive, chains, round, points, exact_ms, at_ms, lost_rounds, damage: Vec::new() })
+    }
+
+    /// Whether one of the loaded chains is known to have damage.
+    pub fn is_suspect(&self) -> bool {
+        let is_loaded = |chain: &Chain| self.points.keys().any(|round| round.0 == chain.number);
+        !self.lost_rounds.is_empty()
+            || self.chains.iter().any(|chain| chain.damaged.is_some() && is_loaded(chain))
     }
 
     pub fn point(&self) -> &Point {
@@ -90,9 +113,8 @@ impl Archived {
 
     /// Whether the archive has nothing more current.
     pub fn is_newest(&self) -> bool {
-        let completed_ms = self.point().header().completed_ms;
-        self.chain().is_some_and(|chain| chain.last_round <= self.round.1)
-            && self.chains.iter().all(|chain| chain.last_ms <= completed_ms)
+        let newest = self.chains.iter().rfind(|chain| chain.last_round > 0);
+        newest.is_some_and(|chain| (chain.number, chain.last_round) <= self.round)
     }
 
     /// Everything that was acknowledged before this time is in the round.
@@ -169,11 +191,10 @@ impl Archived {
             let same = |log: &Log| log.info.incarnation == later.info.incarnation;
             if !logs.get(name).is_some_and(same) && later.info.created_ms <= until_ms {
                 let offsets = later.contiguous_from..later.contiguous_from;
-                let (cursors, spans) = (Vec::new(), BTreeMap::new());
                 // The rows that the round has stored are those of its end.
                 let lacks_rows = later.info.table.is_some();
                 let empty =
-                    Log { offsets, cursors, spans, bytes: 0, lacks_rows, ..planned(next, later) };
+                    Log { offsets, cursors: Vec::new(), parts: Vec::new(), bytes: 0, lacks_rows, ..planned(next, later) };
                 logs.insert(name.clone(), empty);
             }
             if let Some(log) = logs.get(name).filter(|log| same(log))
@@ -184,7 +205,9 @@ impl Archived {
         }
         let mut blocks = self.archive.batches(next, spans);
         while let Some(block) = blocks.next().await {
-            let block = explained(&self.archive, block).await?;
+            let block = explained(&self.archive, block).await.map_err(|failure| {
+                failure.advise("without --exact, the restore doesn't need this round")
+            })?;
             let Some(log) = logs.get_mut(&*block.log) else { continue };
             for batch in block.batches {
                 // After a later batch or a gap, none follows without a hole.
@@ -192,7 +215,9 @@ impl Archived {
                     break;
                 }
                 let end = batch.first_offset + u64::from(batch.count);
-                log.spans.entry(round_of(next)).or_insert(log.offsets.end..end).end = end;
+                let added = span(log, log.offsets.end..end);
+log.parts.push(Part::new(Kind::Records, round_of(next), added));
+parts::join(&mut log.parts);
                 log.offsets.end = end;
                 log.bytes += batch.batch.len() as u64;
                 log.info.writer_epoch = log.info.writer_epoch.max(batch.writer_epoch);
@@ -201,64 +226,21 @@ impl Archived {
         Ok(())
     }
 
-    /// Moves the start of each log back as far as this chain, and then older ones, have every record.
-    pub async fn add_history(
-        &mut self,
-        logs: &mut [Log],
-        notes: &mut Vec<String>,
-    ) -> Result<(), Failure> {
-        self.add_older(self.point(), logs).await?;
-        let older = self.chains.iter().rev().filter(|chain| chain.number < self.round.0);
-        for chain in older.filter(|chain| chain.last_round > 0) {
-            if logs.iter().all(|log| log.offsets.start == 0) {
-                break;
-            }
-            if chain.damaged.is_some() {
-                notes.push(format!("chain {} has damage, and supplies no records", chain.number));
-                continue;
-            }
-            let point = self.archive.point(chain.number, chain.last_round).await;
-            let point = explained(&self.archive, point).await?;
-            if self.add_older(&point, logs).await? {
-                self.points.insert(round_of(&point), point);
-            }
+    /// Adds the rows of a table to its parts, and removes what an earlier run has written.
+    pub fn settle_parts(&self, log: &mut Log) {
+        let next_offset = match log.stage {
+            Stage::New => log.offsets.start,
+            Stage::Begun { next_offset, .. } => next_offset,
+            Stage::Finished => u64::MAX,
+        };
+        log.parts = log.parts.iter().map(|part| part.within(next_offset..u64::MAX)).collect();
+        let table = self.point().log(&log.info.name);
+        let table = table.filter(|it| !log.salvaged && it.info.incarnation == log.info.incarnation);
+        // All rows take effect before the first batch is sent, so a copy with a record has its rows.
+        if let Some(table) = table.filter(|_| log.needs_rows() && next_offset == log.offsets.start) {
+            log.parts.splice(..0, row_parts(self.round, table, next_offset));
         }
-        let revived = logs.iter().filter(|log| log.offsets.start < log.trimmed_on_request);
-        let revived: Vec<&String> = revived.map(|log| &log.name).collect();
-        if !revived.is_empty() {
-            let names = names::some_of(&revived);
-            notes
-                .push(format!("this brings back records that were trimmed on request, in {names}"));
-        }
-        Ok(())
-    }
-
-    /// Adds the records that `point` has right before each log's start. Returns whether there were any.
-    async fn add_older(&self, point: &Point, logs: &mut [Log]) -> Result<bool, Failure> {
-        let mut added: BTreeMap<String, (&mut Log, Range<u64>)> = BTreeMap::new();
-        for log in logs {
-            let Some(older) = point.log(&log.info.name) else { continue };
-            let offsets = older.contiguous_from..log.offsets.start;
-            let adjacent = !offsets.is_empty() && offsets.end <= older.info.next_offset;
-            if adjacent && older.info.incarnation == log.info.incarnation {
-                log.spans.entry(round_of(point)).or_insert(offsets.clone()).start = offsets.start;
-                log.offsets.start = offsets.start;
-                added.insert(log.info.name.clone(), (log, offsets));
-            }
-        }
-        let spans = added.values().map(|(log, offsets)| span(log, offsets.clone())).collect();
-        let mut periods = self.archive.blocks(point, spans);
-        while let Some(blocks) = periods.next().await {
-            for located in explained(&self.archive, blocks).await? {
-                let Some((log, offsets)) = added.get_mut(&*located.log) else { continue };
-                let block = located.block;
-                let (first, next) = (block.first_offset, block.next_offset);
-                let inside = next.min(offsets.end).saturating_sub(first.max(offsets.start));
-                log.bytes +=
-                    u64::from(block.raw_bytes) * inside / next.saturating_sub(first).max(1);
-            }
-        }
-        Ok(!added.is_empty())
+        parts::join(&mut log.parts);
     }
 
     /// Where the partitions may be that this round doesn't supply. `topic` is the original name.
@@ -272,9 +254,19 @@ impl Archived {
     }
 }
 
+/// What it means that a round is lost.
+pub(super) fn describe_lost(round: &Damage) -> String {
+    printable(&format!(
+        "the round {} is lost ({}). Logs, tables and cursors that no later round has changed are as \
+         they were before it, or missing if it created them",
+        round.object, round.problem
+    ))
+}
+
 /// A copy of `log` as it is at `point`.
 fn planned(point: &Point, log: &quorate_archive::Log) -> Log {
     let position = point.header().positions.get(log.info.group as usize);
+    let copy = Log::new(log.info.clone());
     Log {
         owner: log.owner.clone(),
         next_claim: log.next_claim,
@@ -282,8 +274,8 @@ fn planned(point: &Point, log: &quorate_archive::Log) -> Log {
         trimmed_on_request: log.trimmed_on_request,
         lacks_rows: log.lacks_rows(),
         cursors: log.cursors.values().cloned().collect(),
-        spans: [(round_of(point), log.info.start_offset..log.info.next_offset)].into(),
-        ..Log::new(log.info.clone())
+        parts: vec![Part::new(Kind::Records, round_of(point), span(&copy, copy.offsets.clone()))],
+        ..copy
     }
 }
 

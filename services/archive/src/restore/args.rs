@@ -14,6 +14,7 @@ use crate::store_args::StoreArgs;
     quorate restore --archive s3://backups/prod --dry-run\n  \
     quorate restore --archive ./backup --logs orders --at '1m ago'\n  \
     quorate restore --archive ./backup --logs 'orders/*' --prefix restored/ --yes\n  \
+    quorate restore --archive ./backup --round 2:120 --skip-damaged\n  \
     quorate restore --archive s3://backups/prod --survivors salvage/client/profile.toml\n\n\
     The global options name the cluster that is written to. The command prints its plan and asks \
     before it writes. The logs keep their offsets, timestamps, producers and cursors, and are \
@@ -35,6 +36,11 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_at, allow_hyphen_values = true)]
     #[arg(conflicts_with = "survivors")]
     pub(super) at: Option<At>,
+    /// Restore this round, as in the plan and in `quorate archive status`: CHAIN:ROUND, or only the
+    /// round for the newest chain
+    #[arg(long, value_name = "NUMBER", value_parser = parse_round)]
+    #[arg(conflicts_with_all = ["at", "exact", "survivors"])]
+    pub(super) round: Option<RoundNumber>,
     /// Restore only these logs: the name of a log or a topic, or a prefix that ends with '/', ':' or
     /// '.' and a '*'; can be repeated
     #[arg(long, value_name = "PATTERN", default_value = "*", value_parser = parse_pattern)]
@@ -48,6 +54,13 @@ pub struct RestoreArgs {
     /// Include the archived records that the logs had already trimmed, back to the latest gap
     #[arg(long, requires = "from")]
     pub(super) all_history: bool,
+    /// Restore all that is intact in a damaged archive. The plan names the lost records; each becomes
+    /// an empty record with the header quorate-lost
+    #[arg(long, requires = "from")]
+    pub(super) skip_damaged: bool,
+    /// Begin to write without first reading the records to check them, as restores above 256 MiB do
+    #[arg(long, requires = "from", conflicts_with = "skip_damaged")]
+    pub(super) no_precheck: bool,
     /// Turn the logs' retention on at once; it may trim restored records within seconds
     #[arg(long)]
     pub(super) resume_retention: bool,
@@ -70,6 +83,14 @@ pub(super) struct At {
     /// As it was typed. A relative time has the same text in every run, but not the same value.
     pub text: String,
     pub moment: Moment,
+}
+
+/// `--round`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RoundNumber {
+    /// `None`: the newest that has a round.
+    pub chain: Option<u64>,
+    pub round: u64,
 }
 
 impl RestoreArgs {
@@ -113,6 +134,17 @@ fn parse_at(text: &str) -> Result<At, String> {
     Ok(At { text: text.trim().to_owned(), moment: moment::parse(text)? })
 }
 
+fn parse_round(text: &str) -> Result<RoundNumber, String> {
+    let number = |digits: &str| {
+        let number = digits.parse::<u64>().ok().filter(|number| *number > 0);
+        number.ok_or("use ROUND or CHAIN:ROUND, such as 120 or 2:120; both count from 1")
+    };
+    Ok(match text.split_once(':') {
+        Some((chain, round)) => RoundNumber { chain: Some(number(chain)?), round: number(round)? },
+        None => RoundNumber { chain: None, round: number(text)? },
+    })
+}
+
 fn parse_pattern(text: &str) -> Result<String, String> {
     // A name selects its topic anyway.
     let text = patterns::topic_in(text).filter(|topic| names::is_valid(topic)).unwrap_or(text);
@@ -143,6 +175,8 @@ mod tests {
             ("--from a --survivors b --exact", "cannot be used with"),
             ("--from a --exact", "--at"),
             ("--survivors b --all-history", "--archive"),
+            ("--from a --round 3 --at 1m", "cannot be used with"),
+            ("--from a --round 1:0", "count from 1"),
             ("--from a --force", "--survivors"),
             ("--from a --at soon", "is not a time"),
             ("--from a --logs orders*", "a prefix that ends with"),

@@ -20,6 +20,11 @@ pub(super) fn retention(log: &str, retention: &Retention) -> Option<String> {
     command("log retention", log, options.into_iter().flatten().collect())
 }
 
+/// Lets a log serve its expired records from the archive.
+pub(super) fn archive_reads(log: &str) -> String {
+    target::qualify(&format!("quorate log archive-reads {} on", shell::operand(log)))
+}
+
 /// Grants a principal its rules and limits. `None` if it has neither.
 pub(super) fn access(principal: &Principal) -> Option<String> {
     let rules = principal.rules.iter();

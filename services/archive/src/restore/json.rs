@@ -1,5 +1,6 @@
 //! The plan and the result, for programs.
 
+use quorate_archive::Damage;
 use quorate_kit::views::retention;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -34,6 +35,10 @@ struct PlanView<'a> {
     groups: Vec<Value>,
     notes: &'a [String],
     incomplete_topics: Vec<Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    damage: Vec<&'a Damage>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lost_rounds: Vec<&'a Damage>,
 }
 
 impl<'a> PlanView<'a> {
@@ -82,15 +87,21 @@ impl<'a> PlanView<'a> {
             groups: plan.survivors.groups.iter().map(group).collect(),
             notes: &plan.notes,
             incomplete_topics: incomplete.collect(),
+damage: plan.archived.iter().flat_map(|archived| &archived.damage).collect(),
+lost_rounds: plan.archived.iter().flat_map(|archived| &archived.lost_rounds).collect(),
         }
     }
+}
+
+fn span(offsets: std::ops::Range<u64>) -> Value {
+    json!({ "from_offset": offsets.start, "to_offset": offsets.end })
 }
 
 fn log_views<S: serde::Serializer>(logs: &[Log], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(logs.iter().map(|log| {
         let cursors = log.cursors.iter().map(|c| json!({ "name": c.name, "offset": c.offset }));
-        let gaps = log.gaps.iter().map(|g| json!({ "from_offset": g.start, "to_offset": g.end }));
-        json!({
+        let gaps = log.gaps.iter().cloned().map(span);
+        let mut view = json!({
             "name": log.name,
             "original": log.info.name,
             "group": log.info.group,
@@ -101,9 +112,17 @@ fn log_views<S: serde::Serializer>(logs: &[Log], serializer: S) -> Result<S::Ok,
             "cursors": cursors.collect::<Vec<_>>(),
             "gaps": gaps.collect::<Vec<_>>(),
             "table": log.info.table.is_some(),
-            "lacks_rows": log.lacks_rows,
+            "lacks_rows": log.lacks_rows || log.doubtful_rows_below().is_some(),
             "retention": retention::View::of(&log.info),
             "unconfirmed_from": log.unconfirmed_from,
-        })
+        });
+        if log.has_losses() {
+            view["lost"] = log.lost().map(span).collect();
+            view["doubtful_rows_below"] = log.doubtful_rows_below().into();
+        }
+        if let Some(trim) = &log.unconfirmed_trim {
+            view["unconfirmed_trim"] = span(trim.clone());
+        }
+        view
     }))
 }

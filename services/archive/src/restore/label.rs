@@ -68,7 +68,8 @@ impl fmt::Display for Label {
 pub(super) fn options(args: &RestoreArgs) -> u64 {
     let flags = [args.exact, args.all_history, args.resume_retention, args.survivors.is_empty()];
     let flags = flags.map(u8::from);
-    let at = args.at.as_ref().map_or("", |at| &at.text);
+    let round = args.round.map(|it| format!("round {}:{}", it.chain.unwrap_or(0), it.round));
+    let at = args.at.as_ref().map(|at| at.text.clone()).or(round).unwrap_or_default();
     let mut patterns: Vec<&[u8]> = args.logs.iter().map(String::as_bytes).collect();
     patterns.sort_unstable();
     patterns.dedup();

@@ -6,8 +6,11 @@
 //! | `args` | the command line |
 //! | `plan` | what will be written; whatever can be refused is refused here |
 //! | `point`, `archived` | which round of the archive to restore, and its logs |
+//! | `parts`, `history` | where each part of a log comes from, also in other chains |
+//! | `damage`, `placeholders` | what is lost, and what stands in for it |
+//! | `pin`, `reads` | keeps the chains from being deleted; resumes archive reads |
 //! | `survivors`, `choice` | what salvaged nodes have, and the source of each group |
-//! | `target`, `names` | the cluster that is written to, and the logs' names in it |
+//! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
 //! | `topics` | the partitions that are taken, and those that will be missing |
 //! | `label` | what an unfinished log remembers, so that a restore needs no local state |
 //! | `write`, `packer` | the order of the writes, and their requests |
@@ -17,19 +20,24 @@ mod archived;
 mod args;
 mod choice;
 mod commands;
+mod damage;
+mod fit;
+mod history;
 mod json;
 mod label;
 mod names;
 mod packer;
+mod parts;
+mod pin;
+mod placeholders;
 mod plan;
 mod point;
+mod reads;
 mod show;
 mod survivors;
 mod target;
 mod topics;
 mod write;
-
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::LocalBoxFuture;
 use quorate_kit::{
@@ -39,7 +47,8 @@ use quorate_kit::{
 };
 
 pub use self::args::RestoreArgs;
-use self::{plan::Plan, target::Target};
+pub(crate) use self::pin::chain_being_restored;
+use self::{pin::Pins, plan::Plan, target::Target};
 
 const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only";
 const CONTINUE: &str = "run the same command again to continue";
@@ -56,39 +65,105 @@ pub fn run(
     args: RestoreArgs,
 ) -> LocalBoxFuture<'_, Result<Exit, Failure>> {
     Box::pin(async move {
-        let writing = AtomicBool::new(false);
-        tokio::select! {
+        let mut run = Run { global, output, args: &args, pins: Pins::default(), is_unfinished: false };
+        let ended = tokio::select! {
             biased;
-            ended = restore(global, output, &args, &writing) => ended.map(|()| Exit::Ok),
-            interrupted = interrupt() => Err(match writing.load(Ordering::Relaxed) {
-                true => Failure { what: UNFINISHED.into(), ..interrupted }.advise(CONTINUE),
-                false => interrupted,
-            }),
+            ended = run.restore() => Ok(ended),
+            interrupted = interrupt() => Err(interrupted),
+        };
+        if !run.is_unfinished {
+            run.pins.release(output).await;
+        }
+        match ended {
+            Ok(ended) => ended.map(|()| Exit::Ok),
+            Err(interrupted) if run.is_unfinished => {
+                Err(Failure { what: UNFINISHED.into(), ..interrupted }.advise(CONTINUE))
+            }
+            Err(interrupted) => Err(interrupted),
         }
     })
 }
 
-async fn restore(
-    global: &Global,
+struct Run<'a> {
+    global: &'a Global,
     output: Output,
-    args: &RestoreArgs,
-    writing: &AtomicBool,
-) -> Result<(), Failure> {
-    let target = Target::inspect(global, args).await?;
-    let plan = Plan::make(global, args, &target).await?;
-    if !output.is_json() {
-        output.print(&show::plan(&plan, output.color))?;
+    args: &'a RestoreArgs,
+    pins: Pins,
+    /// The target may have unfinished logs of this restore.
+    is_unfinished: bool,
+}
+
+impl Run<'_> {
+    async fn restore(&mut self) -> Result<(), Failure> {
+        let Self { global, output, args, .. } = *self;
+        // Damage that shows only while writing leads to a second plan, which works around it.
+        let mut has_met_damage = false;
+        loop {
+            let target = Target::inspect(global, args).await?;
+            let plan = self.plan(&target, has_met_damage).await?;
+            if !output.is_json() {
+                output.print(&show::plan(&plan, output.color))?;
+            }
+            if args.dry_run {
+                return output.answer(&json::document(&plan, None), String::new);
+            }
+            if !args.skip_damaged {
+                damage::refuse_losses(&plan).await?;
+            }
+            if !args.yes && !plan.is_repeated && (!has_met_damage || args.skip_damaged) {
+                confirm(show::question(&plan)).await?;
+            }
+            self.is_unfinished = true;
+            let written = tokio::select! {
+                written = write::run(&plan, &target, output) => written,
+                never = self.pins.keep_renewing(output) => match never {},
+            };
+            match written {
+                Ok(copied) => return self.conclude(&plan, &target, copied).await,
+                Err(stopped) if stopped.is_damage && !has_met_damage => {
+                    output.note(&format!("warning: {}; checking the rest", stopped.failure.what));
+                    has_met_damage = true;
+                }
+                Err(stopped) => return Err(stopped.failure),
+            }
+        }
     }
-    if args.dry_run {
-        return output.answer(&json::document(&plan, None), String::new);
+
+    async fn plan(&mut self, target: &Target, has_met_damage: bool) -> Result<Plan, Failure> {
+        let args = self.args;
+        let mut plan = Plan::make(self.global, args, target).await?;
+        self.is_unfinished = plan.resumed;
+        let Some(archived) = plan.archived.as_ref().filter(|_| !plan.is_repeated) else {
+            return Ok(plan);
+        };
+        let is_advisable = archived.is_suspect() || plan.bytes() <= damage::ALWAYS_CHECKED_BYTES;
+        self.pin(&mut plan).await?;
+        if has_met_damage || args.skip_damaged || (is_advisable && !args.no_precheck) {
+            damage::check(&mut plan, self.output).await?;
+            self.pin(&mut plan).await?;
+        } else {
+            let note = "the records are checked while they are written; to check them first, use \
+                        --dry-run --skip-damaged";
+            plan.notes.push(note.to_owned());
+        }
+        Ok(plan)
     }
-    if !args.yes {
-        confirm(show::question(&plan)).await?;
+
+    async fn pin(&mut self, plan: &mut Plan) -> Result<(), Failure> {
+        if self.args.dry_run { Ok(()) } else { self.pins.cover(plan).await }
     }
-    writing.store(true, Ordering::Relaxed);
-    let copied = write::run(&plan, &target, output).await?;
-    let done = show::Done::new(&plan, copied);
-    output.answer(&json::document(&plan, Some(&done)), || done.text())
+
+    async fn conclude(
+        &mut self,
+        plan: &Plan,
+        target: &Target,
+        copied: write::Copied,
+    ) -> Result<(), Failure> {
+        self.is_unfinished = false;
+        let read_commands = reads::resume(plan, target, self.output).await;
+        let done = show::Done::new(plan, copied, read_commands);
+        self.output.answer(&json::document(plan, Some(&done)), || done.text())
+    }
 }
 
 /// Asks on a thread of its own, so that Ctrl-C is noticed meanwhile.

@@ -148,11 +148,26 @@ pub(super) fn compare(
         } else {
             "another --prefix"
         };
+        let mut advice =
+            format!("restore next to existing logs with {example}, or choose with --logs");
+        let recreated = logs.iter().find(|log| {
+            super::topics::id_of(&log.info).is_some()
+                && quorate_proto::topics::is_topic_name(&log.name)
+                && taken(log).is_some_and(|other| other.created_ms != log.info.created_ms)
+        });
+        if let Some(log) = recreated {
+            advice += &format!(
+                ". The target's {} is not the archived topic: a running Kafka client creates a \
+                 missing one at once. To get the name back, stop the clients, save the new records, \
+                 delete the new topic, and repeat this command",
+                log.name
+            );
+        }
         return Err(Failure::refused(format!(
             "the target already has {}; nothing was written",
             listed(&ordinary)
         ))
-        .advise(format!("restore next to existing logs with {example}, or choose with --logs")));
+        .advise(advice));
     }
     for log in logs {
         log.stage = match existing.get(&log.name) {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use quorate_archive::Archive;
 use quorate_client::LogInfo;
 use quorate_kit::{exit::Failure, options::Global, shell};
 use quorate_proto::{
@@ -12,13 +13,15 @@ use quorate_proto::{
 
 use super::{
     RestoreArgs,
-    archived::{Archived, Round},
+    archived::Archived,
+ fit, parts::{Kind, Part},
     label::{self, Label},
     names,
     survivors::Survivors,
     target::Target,
     topics,
 };
+use crate::store_args::failure;
 
 const ABANDON: &str = "to start again, use another --prefix, because its logs may have records that \
                        these survivors lack";
@@ -27,6 +30,8 @@ pub(super) struct Plan {
     pub label: Label,
     /// The target has unfinished logs of this restore.
     pub resumed: bool,
+    /// An earlier restore has finished all logs.
+    pub is_repeated: bool,
     pub resume_retention: bool,
     pub archived: Option<Archived>,
     pub survivors: Survivors,
@@ -56,8 +61,10 @@ pub(super) struct Log {
     pub offsets: Range<u64>,
     /// The approximate size of their batches.
     pub bytes: u64,
-    /// The records that are read from the archive, by the round that has them.
-    pub spans: BTreeMap<Round, Range<u64>>,
+    /// What is still to be read from the archive, in order.
+    pub parts: Vec<Part>,
+    /// The highest fork number of later logs of this name.
+    pub highest_fork: u32,
     /// The records in `info` are read from a survivor.
     pub salvaged: bool,
     /// Earlier records that the archive lacks.
@@ -66,6 +73,8 @@ pub(super) struct Log {
     pub lacks_rows: bool,
     /// Records from here on may never have been acknowledged.
     pub unconfirmed_from: Option<u64>,
+    /// A trim that may never have been committed has removed these records.
+    pub unconfirmed_trim: Option<Range<u64>>,
     pub stage: Stage,
 }
 
@@ -89,11 +98,13 @@ impl Log {
             cursors: Vec::new(),
             offsets: info.start_offset..info.next_offset,
             bytes: info.total_bytes(),
-            spans: BTreeMap::new(),
+            parts: Vec::new(),
+highest_fork: 0,
             salvaged: false,
             gaps: Vec::new(),
             lacks_rows: info.table.is_some_and(|table| table.incomplete),
             unconfirmed_from: None,
+unconfirmed_trim: None,
             stage: Stage::New,
             info,
         }
@@ -102,6 +113,27 @@ impl Log {
     /// Whether this is a table with rows that don't follow from the copy's records.
     pub fn needs_rows(&self) -> bool {
         self.info.table.is_some() && self.offsets.start > 0
+    }
+
+    /// Whether the cluster or a gateway keeps this log for itself.
+    pub fn is_internal(&self) -> bool {
+        quorate_proto::topics::is_internal(&self.info.name)
+    }
+
+    pub fn has_losses(&self) -> bool {
+        self.parts.iter().any(Part::is_lost)
+    }
+
+    /// The records that become placeholders.
+    pub fn lost(&self) -> impl Iterator<Item = Range<u64>> {
+        let lost = self.parts.iter().filter(|part| part.is_lost() && part.kind == Kind::Records);
+        lost.map(|part| part.span.offsets())
+    }
+
+    /// In a table with losses, only the keys that were changed from this offset on are certain.
+    pub fn doubtful_rows_below(&self) -> Option<u64> {
+        let lost = self.parts.iter().filter(|part| part.is_lost() && self.info.table.is_some());
+        lost.map(|part| part.span.to_offset).max()
     }
 
     pub fn records(&self) -> u64 {
@@ -116,7 +148,7 @@ impl Plan {
         target: &Target,
     ) -> Result<Self, Failure> {
         let archive = match &args.from {
-            Some(url) => Some(args.store.open(url).await?),
+            Some(url) => Some(Archive::open_damaged(args.store.store(url)?).await.map_err(failure)?),
             None => None,
         };
         let id = archive.as_ref().map_or(0, |archive| label::archive(&archive.manifest().id));
@@ -161,10 +193,20 @@ impl Plan {
 
         let mut logs: Vec<Log> = logs.into_values().collect();
         names::assign(&mut logs, args.prefix(), target.layout.groups(), &mut notes)?;
+        fit::skip_gateway_logs(&mut logs, args, target, &label, &mut notes);
+        fit::check_links(&logs, target)?;
         target.check_partitions(&logs, args).await?;
         topics::cancel_deletions(&mut logs);
         let all = topics::incomplete(&logs, &target.logs, &mut Vec::new());
         let gaps = explain(&all, args, archived.as_ref()).await;
+        if let Some(archived) = &mut archived {
+            archived.add_later_forks(&mut logs).await?;
+            if args.all_history {
+                archived.add_history(&mut logs, &mut notes).await?;
+            }
+        }
+        let is_repeated = earlier.is_none() && fit::recognize_finished(&mut logs, &target.logs);
+        if !is_repeated {
         topics::check_not_displaced(&logs, &target.logs)?;
         topics::skip_surviving(&mut logs, &target.logs, &label, &mut notes)?;
         // The target may have everything but a partition that this round lacks too.
@@ -172,6 +214,11 @@ impl Plan {
             let advice = gaps.iter().chain(&failure.advice).cloned().collect::<Vec<_>>();
             failure.advise(advice.join("; "))
         })?;
+        }
+        fit::note_separations(&logs, target.layout, &mut notes);
+        if earlier.is_some() && args.skip_damaged {
+            notes.push("losses that an earlier run has already passed are not listed again".into());
+        }
         let incomplete = topics::incomplete(&logs, &target.logs, &mut notes);
         notes.extend(if incomplete == all {
             gaps
@@ -179,14 +226,20 @@ impl Plan {
             explain(&incomplete, args, archived.as_ref()).await
         });
         let mut principals = Vec::new();
-        if let Some(archived) = &mut archived {
-            if args.all_history {
-                archived.add_history(&mut logs, &mut notes).await?;
-            }
+        if let Some(archived) = &archived {
+            logs.iter_mut().for_each(|log| archived.settle_parts(log));
             // Logs that return to their own, living cluster find its current principals there.
             let replaces_all = args.selects("*") && args.prefix().is_empty();
             if replaces_all || !archived.archive.manifest().is_of(&target.cluster_id) {
                 principals = archived.point().principals().to_vec();
+                let point = archived.point();
+                let was_secured = point.log(quorate_proto::route::AUDIT_LOG).is_some();
+                if point.header().lacks_principals || (principals.is_empty() && was_secured) {
+                    notes.push(quorate_kit::target::qualify(
+                        "the archive lacks the principals of this round, as it does if the archiver \
+                         may not read their rules; add them with quorate access add",
+                    ));
+                }
             }
             if !principals.is_empty() && !args.survivors.is_empty() {
                 notes.push(
@@ -209,18 +262,11 @@ impl Plan {
                 names::some_of(&lacking)
             ));
         }
-        let read_through = logs.iter().filter(|log| log.info.archive_reads);
-        let read_through: Vec<&String> = read_through.map(|log| &log.name).collect();
-        if !read_through.is_empty() {
-            notes.push(format!(
-                "archive-reads stays off for {}: the archive has only the originals' records",
-                names::some_of(&read_through)
-            ));
-        }
         let (resumed, resume_retention) = (earlier.is_some(), args.resume_retention);
         Ok(Self {
             label,
             resumed,
+ is_repeated,
             resume_retention,
             archived,
             survivors,

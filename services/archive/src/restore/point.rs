@@ -2,14 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_archive::{Archive, Chain, Error, Point, format::Header};
+use quorate_archive::{Archive, Chain, Damage, Error, Point, Salvaged, format::Header};
 use quorate_kit::{exit::Failure, output::units::timestamp, shell};
 use quorate_proto::{
     patterns::{self, Incomplete},
     topics,
 };
 
-use super::names;
+use super::{args::RoundNumber, names};
 use crate::{
     groups,
     store_args::{failure, printable},
@@ -47,18 +47,47 @@ pub(super) async fn at(
     archive: &Archive,
     chains: &[Chain],
     at_ms: Option<u64>,
-) -> Result<Point, Failure> {
+) -> Result<Salvaged, Failure> {
     let at_ms = at_ms.unwrap_or(u64::MAX);
-    let found = explained(archive, archive.point_at(at_ms).await).await?;
-    let Some(point) = found else { return Err(uncovered(chains, at_ms)) };
-    if let Some(chain) = next_after_pause(chains, at_ms) {
+    let found = explained(archive, archive.salvage_at(at_ms).await).await?;
+    let Some(found) = found else { return Err(uncovered(chains, at_ms)) };
+ let point = &found.point;
+    if let Some(chain) = next_after_pause(chains, at_ms)
+ && chain.number > point.header().chain {
         // Idle rounds are not stored, so a chain seems to end with the last change.
         let next = explained(archive, archive.point(chain.number, 1).await).await?;
         if !point.logs().map(|log| log.fingerprint).eq(next.logs().map(|log| log.fingerprint)) {
             return Err(uncovered(chains, at_ms));
         }
     }
-    Ok(point)
+    Ok(found)
+}
+
+/// The round with this number.
+pub(super) async fn numbered(
+    archive: &Archive,
+    chains: &[Chain],
+    RoundNumber { chain, round }: RoundNumber,
+) -> Result<Salvaged, Failure> {
+    let complete: Vec<&Chain> = chains.iter().filter(|chain| chain.last_round > 0).collect();
+    let Some(newest) = complete.last() else { return Err(uncovered(chains, u64::MAX)) };
+    let chain = chain.unwrap_or(newest.number);
+    if !complete.iter().any(|it| it.number == chain && round <= it.last_round) {
+        let ranges = complete.iter().map(|it| format!("from {0}:1 to {0}:{1}", it.number, it.last_round));
+        return Err(Failure::refused(format!("the archive has no round {round} in chain {chain}"))
+            .advise(format!("--round can be {}", ranges.collect::<Vec<_>>().join(", or "))));
+    }
+    explained(archive, archive.salvage(chain, round).await).await
+}
+
+/// The option that restores this round: its time, unless that selects another one.
+async fn option_for(archive: &Archive, header: &Header) -> String {
+    match archive.point_at(header.completed_ms).await {
+        Ok(Some(point)) if point.header() == header => {
+            format!("--at {}", timestamp(header.completed_ms))
+        }
+        _ => format!("--round {}:{}", header.chain, header.round),
+    }
 }
 
 fn uncovered(chains: &[Chain], at_ms: u64) -> Failure {
@@ -79,11 +108,15 @@ pub(super) async fn explained<T>(
     archive: &Archive,
     result: Result<T, Error>,
 ) -> Result<T, Failure> {
-    let damage = match result {
-        Ok(value) => return Ok(value),
-        Err(Error::Damaged(damage)) => damage,
-        Err(error) => return Err(failure(error)),
-    };
+    match result {
+        Ok(value) => Ok(value),
+        Err(Error::Damaged(damage)) => Err(Box::pin(damaged(archive, &damage)).await),
+        Err(error) => Err(failure(error)),
+    }
+}
+
+/// The failure for a damaged object.
+pub(super) async fn damaged(archive: &Archive, damage: &Damage) -> Failure {
     let mut what = format!("the archive's object {} is damaged: {}", damage.object, damage.problem);
     let spans = damage.affected.iter().map(|span| {
         let last = span.to_offset.saturating_sub(1);
@@ -102,10 +135,10 @@ pub(super) async fn explained<T>(
         advice += "; --logs can leave out the affected logs";
     }
     if let Some(header) = good.as_ref().map(Point::header) {
-        let time = timestamp(header.completed_ms);
-        advice += &format!("; the last good round is {}, which --at {time} restores", header.round);
+        let option = option_for(archive, header).await;
+ advice += &format!("; the last good round is {}, which {option} restores", header.round);
     }
-    Err(Failure::refused(printable(&what)).advise(advice))
+    Failure::refused(printable(&what)).advise(advice)
 }
 
 /// The failure for a pattern that matches no log of `point`.
@@ -133,10 +166,12 @@ pub(super) async fn missing(
     };
     let fate = if lacking.is_empty() { "it was deleted, and" } else { "it was" };
     let search = async {
-        if let Some(ms) = last_seen(archive, chains, point, pattern).await? {
-            let (time, word) = (timestamp(ms), shell::word(pattern));
+        if let Some(header) = last_seen(archive, chains, point, pattern).await? {
+            let time = timestamp(header.completed_ms);
+let word = shell::word(pattern);
+let option = option_for(archive, &header).await;
             return Ok(Failure::refused(format!("{none}: {fate} last seen at {time}"))
-                .advise(format!("restore it with --logs {word} --at {time}")));
+                .advise(format!("restore it with --logs {word} {option}")));
         }
         let later = match archive.point_at(u64::MAX).await? {
             Some(newest) if newest.header() != point.header() => {
@@ -144,8 +179,8 @@ pub(super) async fn missing(
             }
             _ => None,
         };
-        let advice = match later.map(timestamp) {
-            Some(time) => format!("it was archived later, and last seen at --at {time}"),
+        let advice = match later {
+ Some(header) => format!("it was archived later, and last seen at {}", option_for(archive, &header).await),
             None => "check the name; --dry-run without --logs shows the archive's logs".to_owned(),
         };
         Ok::<_, Error>(Failure::refused(none.as_str()).advise(advice))
@@ -156,33 +191,33 @@ pub(super) async fn missing(
     })
 }
 
-/// When the last round before `point` that has a log which matches `pattern` was completed. For a
+/// The last round before `point` that has a log which matches `pattern`. For a
 /// topic, it is the last round with all partitions, if there is one: they are deleted one by one.
 async fn last_seen(
     archive: &Archive,
     chains: &[Chain],
     point: &Point,
     pattern: &str,
-) -> Result<Option<u64>, Error> {
+) -> Result<Option<Header>, Error> {
     let Some(header) = last_round(archive, chains, point, pattern).await? else { return Ok(None) };
     let last = archive.point(header.chain, header.round).await?;
-    Ok(Some(last_whole(archive, chains, last, pattern).await?.unwrap_or(header.completed_ms)))
+    Ok(Some(last_whole(archive, chains, last, pattern).await?.unwrap_or(header)))
 }
 
-/// When the last round up to `point` was completed in which `topic` lacks no partition.
+/// The last round up to `point` in which `topic` lacks no partition.
 async fn last_whole(
     archive: &Archive,
     chains: &[Chain],
     mut point: Point,
     topic: &str,
-) -> Result<Option<u64>, Error> {
+) -> Result<Option<Header>, Error> {
     let pattern = patterns::of_topic(topic);
     loop {
         let logs = point.logs().map(|log| &log.info).filter(|log| patterns::selects(&pattern, log));
         let logs: Vec<_> = logs.collect();
         let is_present = !logs.is_empty();
         let Some(incomplete) = Incomplete::among(logs).pop() else {
-            return Ok(is_present.then_some(point.header().completed_ms));
+            return Ok(is_present.then(|| point.header().clone()));
         };
         let name = topics::log_name(topic, incomplete.missing[0]);
         // The search goes by names, so it would find another log of this name again and again.
@@ -210,7 +245,7 @@ pub(super) async fn whereabouts(
     }
     let logs = format!("--logs {}", shell::word(topic));
     match last_whole(archive, chains, point.clone(), topic).await {
-        Ok(Some(ms)) => format!("to restore what it lacks, use {logs} --at {}", timestamp(ms)),
+        Ok(Some(header)) => format!("to restore what it lacks, use {logs} {}", option_for(archive, &header).await),
         Ok(None) => "no round up to this one has all of them".to_owned(),
         Err(error) => format!("other rounds can't be searched: {}", failure(error)),
     }

@@ -7,8 +7,8 @@ use quorate_proto::topics;
 use serde::Serialize;
 
 use super::{
-    archived::Archived,
-    commands, names,
+    archived::{self, Archived},
+    commands, damage, names,
     plan::{Log, Plan, Stage},
     survivors::Group,
     write::Copied,
@@ -44,7 +44,7 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
     let cursors = counted(plan.logs.iter().map(|log| log.cursors.len() as u64).sum(), "cursor");
     let logs = summary(plan.logs.len(), plan.records(), plan.bytes());
     facts.push(("restores", format!("{logs} and {cursors}")));
-    let tables = plan.logs.iter().filter(|log| log.info.table.is_some()).map(|log| &log.name);
+    let tables = plan.logs.iter().filter(|log| log.info.table.is_some() && !log.is_internal()).map(|log| &log.name);
     let tables: Vec<&String> = tables.collect();
     if !tables.is_empty() {
         facts.push(("tables", names::some_of(&tables)));
@@ -72,10 +72,18 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
     if !plan.survivors.groups.is_empty() {
         text += &format!("\n{}", group_table(&plan.survivors.groups).render(color));
     }
-    text += &format!("\n{}", log_table(&plan.logs).render(color));
-    if plan.logs.len() > ROWS {
-        let more = units::grouped((plan.logs.len() - ROWS) as u64);
+    let mut listed: Vec<&Log> = plan.logs.iter().collect();
+    listed.retain(|log| has_warning(log) || !topics::is_site_local(&log.info.name));
+    // Those with a warning must not be cut off, and the user's come before internal ones.
+    listed.sort_by_key(|log| (!log.has_losses(), log.is_internal(), !has_warning(log)));
+    text += &format!("\n{}", log_table(&listed).render(color));
+    if listed.len() > ROWS {
+        let more = units::grouped((listed.len() - ROWS) as u64);
         text += &format!("and {more} more; --dry-run --output json lists all\n");
+    }
+    if listed.len() < plan.logs.len() {
+        let logs = counted((plan.logs.len() - listed.len()) as u64, "internal log");
+        text += &format!("and {logs} of the Kafka gateways\n");
     }
     for (n, note) in plan.notes.iter().enumerate() {
         text += &format!("{}note: {note}\n", if n == 0 { "\n" } else { "" });
@@ -130,7 +138,13 @@ fn group_table(groups: &[Group]) -> Table {
     table
 }
 
-fn log_table(logs: &[Log]) -> Table {
+fn has_warning(log: &Log) -> bool {
+    let is_unconfirmed = log.unconfirmed_from.is_some() || log.unconfirmed_trim.is_some();
+    let is_doubtful = !log.gaps.is_empty() || log.lacks_rows || is_unconfirmed;
+    log.has_losses() || (is_doubtful && !log.is_internal())
+}
+
+fn log_table(logs: &[&Log]) -> Table {
     let mut table = Table::new(&[
         ("NAME", Align::Left),
         ("FIRST", Align::Right),
@@ -140,11 +154,7 @@ fn log_table(logs: &[Log]) -> Table {
         ("CURSORS", Align::Right),
         ("REMARKS", Align::Left),
     ]);
-    // Those with a warning must not be cut off.
-    let (warned, plain): (Vec<&Log>, Vec<&Log>) = logs
-        .iter()
-        .partition(|log| !log.gaps.is_empty() || log.lacks_rows || log.unconfirmed_from.is_some());
-    for log in warned.into_iter().chain(plain).take(ROWS) {
+    for log in logs.iter().take(ROWS) {
         table.row(vec![
             Cell::styled(&log.name, Style::Bold),
             log.offsets.start.into(),
@@ -162,6 +172,11 @@ fn remarks(log: &Log) -> Cell {
     let gaps = log.gaps.iter().map(|gap| format!("{} to {}", gap.start, gap.end.saturating_sub(1)));
     let gaps: Vec<String> = gaps.collect();
     let remarks = [
+        damage::describe(log),
+        log.unconfirmed_trim.as_ref().map(|trim| {
+            let last = trim.end - 1;
+            format!("offsets {} to {last} were removed by a trim that may never have been committed", trim.start)
+        }),
         (!gaps.is_empty()).then(|| format!("never archived: offsets {}", names::some_of(&gaps))),
         log.lacks_rows.then(|| "may lack rows".to_owned()),
         log.unconfirmed_from.map(|from| format!("may never have been acknowledged from {from} on")),
@@ -187,19 +202,32 @@ pub(super) struct Done {
     seconds: f64,
     retention_commands: Vec<String>,
     access_commands: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    archive_read_commands: Vec<String>,
+    /// An earlier restore had finished all logs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    already_restored: bool,
     /// Programs find these in the plan.
     #[serde(skip)]
     incomplete: Vec<String>,
+#[serde(skip)]
+losses: Vec<String>,
 }
 
 impl Done {
-    pub fn new(plan: &Plan, Copied { records, bytes, seconds }: Copied) -> Self {
+    pub fn new(plan: &Plan, Copied { records, bytes, seconds }: Copied, archive_read_commands: Vec<String>) -> Self {
         let retention = |log: &Log| commands::retention(&log.name, log.info.retention.as_ref()?);
         let off = plan.logs.iter().filter(|_| !plan.resume_retention);
         let retention_commands = off.filter_map(retention).collect();
         let access_commands = plan.principals.iter().filter_map(commands::access).collect();
         let incomplete = plan.incomplete.iter().map(ToString::to_string).collect();
+        let rounds = plan.archived.iter().flat_map(|archived| &archived.lost_rounds);
+        let loss = |log: &Log| Some(format!("{}: {}", log.name, damage::describe(log)?));
+        let losses = rounds.map(archived::describe_lost).chain(plan.logs.iter().filter_map(loss));
         Self {
+            archive_read_commands,
+            already_restored: plan.is_repeated,
+            losses: losses.collect(),
             logs: plan.logs.len(),
             records,
             bytes,
@@ -218,7 +246,19 @@ impl Done {
             summary(self.logs, self.records, self.bytes),
             units::duration(Duration::from_secs_f64(self.seconds)),
         );
+        if self.already_restored {
+            text = "\nalready restored: an earlier restore has finished these logs at the same \
+                    offsets, so nothing was written.\nLater changes, and any placeholders for lost \
+                    records, stay. For a new copy, use another --prefix.\n"
+                .to_owned();
+        }
         for (heading, commands) in [
+            ("The archive is damaged, so this could not be restored:", &self.losses),
+            (
+                "Archive reads are off. To serve the records that are only in the archive, set \
+                 archive.url to it on every node, and then run:",
+                &self.archive_read_commands,
+            ),
             (
                 "These topics are incomplete, until their other partitions are restored too:",
                 &self.incomplete,

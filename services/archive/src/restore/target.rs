@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
-use quorate_client::{Client, Consistency, ErrorKind, LogInfo};
+use quorate_client::{Client, Consistency, ErrorKind, LogInfo, copy::LinkStatus};
 use quorate_kit::{
     exit::Failure,
     listing::{Listing, unavailable},
@@ -27,6 +27,8 @@ pub(super) struct Target {
     pub layout: Layout,
     /// At least those whose names the restore may want.
     pub logs: BTreeMap<String, LogInfo>,
+    /// The links that the caller may see, once for each group.
+    pub links: Vec<LinkStatus>,
     /// The unavailable groups. No pattern needs them, but a topic's further partitions may.
     missing_groups: Vec<u32>,
 }
@@ -73,9 +75,12 @@ impl Target {
             }
             logs.extend(listed.logs.into_iter().map(|log| (log.name.clone(), log)));
         }
+        // The list only makes for an earlier refusal: the cluster itself protects its copies.
+        let links = client.list_available_links(false).await;
+        let links = links.map(|list| list.links).unwrap_or_default();
         let client = client.with_timeout(global.append_timeout());
         let layout = first.layout();
-        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), layout, logs, missing_groups })
+        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), layout, logs, links, missing_groups })
     }
 
     /// Checks the groups and permissions for the partitions that only their topic's name has selected.

@@ -5,22 +5,22 @@
 
 use std::{collections::HashMap, time::Instant};
 
-use futures::{StreamExt, stream::BoxStream};
+use futures::StreamExt;
 use prost::Message;
-use quorate_archive::LogBatches;
 use quorate_client::{Effect, ErrorKind};
 use quorate_kit::{
     exit::Failure,
     output::{Output, progress::Progress, units},
 };
 use quorate_proto::{
-    copy::v1 as copy,
+    copy::v1 as copy, lineage, route::AUDIT_LOG,
     v1::{CleanupPolicy, Row, StoredBatch, TableLimits},
 };
 
 use super::{
     CONTINUE, UNFINISHED,
-    archived::{self, Archived},
+    archived::Archived,
+ parts::{self, Kind, Pass}, placeholders,
     packer::Packer,
     plan::{self, Log, Plan, Stage},
     point::explained,
@@ -36,6 +36,13 @@ pub(super) struct Copied {
     pub seconds: f64,
 }
 
+/// Why a run has ended early.
+pub(super) struct Stopped {
+    pub failure: Failure,
+    /// The archive lacks something that the plan has counted on.
+    pub is_damage: bool,
+}
+
 struct Writer<'a> {
     packer: Packer<'a>,
     /// By original name, the unfinished logs and the offsets up to which they are packed.
@@ -45,9 +52,12 @@ struct Writer<'a> {
     earlier_bytes: u64,
     copied: Copied,
     rows: u64,
+    /// By original name, the time of the last batch. Placeholders repeat it.
+    last_ms: HashMap<&'a str, u64>,
+    has_met_damage: bool,
 }
 
-pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<Copied, Failure> {
+pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<Copied, Stopped> {
     let start = Instant::now();
     let (mut logs, mut earlier_bytes) = (HashMap::new(), 0);
     for log in &plan.logs {
@@ -62,26 +72,42 @@ pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<
     let progress = Progress::bytes(output, Some(plan.bytes()));
     progress.skipped(earlier_bytes);
     let packer = Packer::new(&target.client, target.layout, plan.label);
-    let mut writer =
-        Writer { packer, logs, progress, earlier_bytes, copied: Copied::default(), rows: 0 };
-
-    writer.begin(plan).await?;
-    if let Some(archived) = &plan.archived {
-        writer.copy_archived_rows(archived).await?;
-        writer.copy_archived(archived).await?;
+    let last_ms = plan.logs.iter().map(|log| {
+        let written = target.logs.get(&log.name).map_or(0, |copy| copy.last_timestamp_ms);
+        (log.info.name.as_str(), written.max(1))
+    });
+    let mut writer = Writer {
+        packer, logs, progress, earlier_bytes, copied: Copied::default(), rows: 0, last_ms: last_ms.collect(), has_met_damage: false,
+    };
+    if let Err(failure) = writer.write(plan).await {
+        return Err(Stopped { failure, is_damage: writer.has_met_damage });
     }
-    for group in &plan.survivors.groups {
-        if let Some(supplier) = &group.supplier {
-            writer.copy_salvaged(group.number, supplier).await?;
-        }
-    }
-    writer.finish(plan).await?;
     let unfinished = plan.logs.iter().filter(|log| log.stage != Stage::Finished);
     writer.copied.bytes += unfinished.filter_map(|log| Some(log.info.table?.bytes)).sum::<u64>();
     Ok(Copied { seconds: start.elapsed().as_secs_f64(), ..writer.copied })
 }
 
 impl Writer<'_> {
+    async fn write(&mut self, plan: &Plan) -> Result<(), Failure> {
+        self.begin(plan).await?;
+        if let Some(archived) = &plan.archived {
+            for pass in parts::passes(&plan.logs, |part| part.kind != Kind::Records) {
+                self.copy_pass(archived, &plan.logs, &pass).await?;
+            }
+            // A run that continues this one relies on a copy with a record having all its rows.
+            self.packer.flush().await.map_err(refused)?;
+            for pass in parts::passes(&plan.logs, |part| part.kind == Kind::Records) {
+                self.copy_pass(archived, &plan.logs, &pass).await?;
+            }
+        }
+        for group in &plan.survivors.groups {
+            if let Some(supplier) = &group.supplier {
+                self.copy_salvaged(group.number, supplier).await?;
+            }
+        }
+        self.finish(plan).await
+    }
+
     async fn begin(&mut self, plan: &Plan) -> Result<(), Failure> {
         let label = plan.label.to_string();
         for log in plan.logs.iter().filter(|log| log.stage == Stage::New) {
@@ -102,45 +128,35 @@ impl Writer<'_> {
         self.packer.flush().await.map_err(refused)
     }
 
-    /// All rows take effect before the first batch is sent, so a copy with a record has its rows.
-    async fn copy_archived_rows(&mut self, archived: &Archived) -> Result<(), Failure> {
-        let point = archived.point();
-        let tables = self.logs.values().filter_map(|&(log, next_offset)| {
-            let table = point.log(&log.info.name)?;
-            let is_source = !log.salvaged && table.info.incarnation == log.info.incarnation;
-            let is_due = log.needs_rows() && next_offset == log.offsets.start;
-            (is_source && is_due).then_some((table, next_offset))
-        });
-        let blocks = archived.archive.rows(point, tables);
-        self.copy_blocks(archived, blocks).await?;
-        self.packer.flush().await.map_err(refused)
-    }
-
-    async fn copy_archived(&mut self, archived: &Archived) -> Result<(), Failure> {
-        for (round, point) in &archived.points {
-            let spans = self.logs.values().filter_map(|(log, next_offset)| {
-                let offsets = log.spans.get(round)?;
-                let rest = offsets.start.max(*next_offset)..offsets.end;
-                (!rest.is_empty()).then(|| archived::span(log, rest))
-            });
-            let spans: Vec<_> = spans.collect();
-            if spans.is_empty() {
-                continue;
+    async fn add_placeholders(&mut self, logs: &[Log], pass: &Pass) -> Result<(), Failure> {
+        for member in pass.members.values() {
+            let info = &logs[member.log].info;
+            let time_ms = self.last_ms[info.name.as_str()];
+            let next_offset = self.logs[info.name.as_str()].1;
+            let offsets = member.span.from_offset.max(next_offset)..member.span.to_offset;
+            for batch in placeholders::batches(offsets, time_ms, info.table.is_some()) {
+                self.add(&info.name, Vec::new(), vec![batch]).await?;
             }
-            self.copy_blocks(archived, archived.archive.batches(point, spans)).await?;
         }
         Ok(())
     }
 
-    async fn copy_blocks(
-        &mut self,
-        archived: &Archived,
-        mut blocks: BoxStream<'static, quorate_archive::Result<LogBatches>>,
-    ) -> Result<(), Failure> {
+    async fn copy_pass(&mut self, archived: &Archived, logs: &[Log], pass: &Pass) -> Result<(), Failure> {
+        let archive = &archived.archive;
+        let mut blocks = match (pass.round.map(|round| &archived.points[&round]), pass.kind) {
+            (Some(point), Kind::StoredRows) => archive.stored_rows(point, pass.spans()),
+            (Some(point), Kind::RowRecords) => archive.records_as_rows(point, pass.spans()),
+            (Some(point), Kind::Records) => archive.batches(point, pass.spans()),
+            (None, Kind::Records) => return self.add_placeholders(logs, pass).await,
+            (None, _) => return Ok(()),
+        };
         while let Some(block) = blocks.next().await {
             let damaged = block.as_ref().is_err_and(|error| error.damage().is_some());
             match explained(&archived.archive, block).await {
-                Ok(block) => self.add(&block.log, block.rows, block.batches).await?,
+                Ok(block) => {
+ let log = &logs[pass.members[&*block.log].log];
+ self.add(&log.info.name, block.rows, block.batches).await?;
+}
                 Err(failure) if damaged => return Err(self.stop_at_damage(failure).await),
                 Err(failure) => return Err(unfinished(failure)),
             }
@@ -150,6 +166,7 @@ impl Writer<'_> {
 
     /// Writes the records before the damage, which can then be read.
     async fn stop_at_damage(&mut self, failure: Failure) -> Failure {
+        self.has_met_damage = true;
         let advice = failure.advice.clone().unwrap_or_default();
         let mut failure = failure.advise(format!(
             "{advice}; {UNFINISHED}: repair the object and {CONTINUE}. For other options, use \
@@ -212,9 +229,13 @@ impl Writer<'_> {
             let part = self.packer.reserve(&log.name, row.encoded_len()).await;
             part.map_err(refused)?.rows.get_or_insert_default().rows.push(row);
         }
+        if let Some((batch, last_ms)) = batches.last().zip(self.last_ms.get_mut(original)) {
+            *last_ms = batch.timestamp_ms;
+        }
         for batch in batches {
             let end = batch.first_offset + u64::from(batch.count);
             if batch.first_offset > *next_offset {
+self.has_met_damage = true;
                 return Err(lacking(log, *next_offset));
             }
             if end > *next_offset {
@@ -235,6 +256,7 @@ impl Writer<'_> {
 
     async fn finish(&mut self, plan: &Plan) -> Result<(), Failure> {
         if let Some((log, next)) = self.logs.values().find(|(log, next)| *next != log.offsets.end) {
+self.has_met_damage = true;
             return Err(lacking(log, *next));
         }
         let logs = || plan.logs.iter().filter(|log| log.stage != Stage::Finished);
@@ -254,7 +276,8 @@ impl Writer<'_> {
             let finish = copy::FinishCopy {
                 next_offset: log.offsets.end,
                 epoch_floor: log.epoch_floor.max(log.info.writer_epoch.unwrap_or(0)),
-                fenced: log.info.writer_epoch.is_some(),
+                // No writer has the epoch, so nothing is appended to the evidence.
+ fenced: log.info.writer_epoch.is_some() || log.info.name == AUDIT_LOG,
                 next_claim: log.next_claim,
                 retention: log.info.retention.filter(|_| plan.resume_retention),
                 lineage: Vec::new(),
@@ -291,13 +314,13 @@ fn refused(error: quorate_client::Error) -> Failure {
     }
     // Every request may be repeated, so an unknown effect needs no check.
     let unknown = error.effect() == Effect::Unknown;
-    // Somebody has deleted or replaced one of the logs.
+    // Somebody has deleted or replaced one of the logs, or a link covers its name.
     let permanent = matches!(
         error.kind(),
         ErrorKind::Invalid
             | ErrorKind::LogExists
             | ErrorKind::LogNotFound
-            | ErrorKind::LogRecreated
+            | ErrorKind::LogRecreated | ErrorKind::ReadOnly
     );
     let failure = Failure::from(error).at("the target cluster");
     if permanent {

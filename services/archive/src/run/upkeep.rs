@@ -10,7 +10,7 @@ use super::{
     archiver::Archiver,
     problem::{Problem, warn},
 };
-use crate::chains;
+use crate::{chains, restore};
 
 /// Damage or a wrong time begins at most one chain in this many checks, so that a store that damages
 /// everything doesn't get full copies without a pause.
@@ -143,14 +143,24 @@ pub async fn begin_if_due(archiver: &Archiver) -> Result<Option<u64>, Problem> {
 
 pub async fn delete_expired(archiver: &Archiver) -> Result<(), Problem> {
     archiver.archive.finish_deletions().await?;
-    for chain in chains::expired(
+    let expired = chains::expired(
         &archiver.chains(),
         archiver.args.period_to_keep(),
         archiver.clock.reached_by_all_ms(),
-    ) {
+    );
+    if expired.is_empty() {
+        return Ok(());
+    }
+    let restoring = restore::chain_being_restored(&archiver.client, &archiver.archive).await?;
+    for chain in expired {
+        if chain <= restoring || archiver.archive.is_pinned(chain).await? {
+            archiver.output.note(&format!("Keeping chain {chain} for an unfinished restore."));
+            continue;
+        }
         archiver.forget_chain(chain);
-        archiver.archive.delete_chain(chain).await?;
-        archiver.output.note(&format!("Deleted chain {chain}, which is older than --keep."));
+        if archiver.archive.delete_chain(chain).await? {
+            archiver.output.note(&format!("Deleted chain {chain}, which is older than --keep."));
+        }
     }
     Ok(())
 }

@@ -80,12 +80,13 @@ impl Survivors {
             let Some(source) = source else { continue };
             let others = choice::choose(&offers, None).filter(|_| partial && source.node.is_none());
             let supplier = others.unwrap_or(source).node.and_then(|id| views.remove(&id));
-            let supplier = supplier.map(|(node, View { end, logs, known, .. })| {
+            let supplier = supplier.map(|(node, View { end, mut logs, removals, known, .. })| {
                 let proofs = offers.iter().map(|offer| offer.committed_index);
                 let archive = archive.filter(|_| others.is_none()).map(|a| a.log_index);
                 let confirmed = proofs.chain(archive).any(|index| index >= end.log_index);
                 if !confirmed {
                     doubtful.push(number.to_string());
+ note_removals(removals, args, &mut logs, notes);
                 }
                 for (name, log) in logs {
                     // A replica from before a split also has the logs of the child.
@@ -141,6 +142,27 @@ impl Survivors {
             Some([group.number.into(), end.term, end.log_index, group.others.is_some().into()])
         });
         label::hash(positions.flatten().map(u64::to_be_bytes))
+    }
+}
+
+/// Names what is missing because of entries that may never have been committed.
+fn note_removals(
+    removals: Vec<copy::UnconfirmedRemoval>,
+    args: &RestoreArgs,
+    logs: &mut BTreeMap<String, Log>,
+    notes: &mut Vec<String>,
+) {
+    let mut deleted = Vec::new();
+    for removal in removals {
+        if removal.deleted {
+            deleted.extend(Some(removal.log).filter(|log| args.selects(log)));
+        } else if let Some(log) = logs.get_mut(&removal.log) {
+            log.unconfirmed_trim = Some(removal.from_offset..removal.to_offset);
+        }
+    }
+    if !deleted.is_empty() {
+        let names = names::some_of(&deleted);
+        notes.push(format!("an entry that may never have been committed has deleted {names}"));
     }
 }
 

@@ -24,7 +24,9 @@ pub(super) struct View {
     pub opened: copy::Opened,
     pub end: copy::CutEnd,
     pub logs: BTreeMap<String, Log>,
-    /// The same logs, for an export that is to send nothing of them.
+    /// What entries that may never have been committed have trimmed or deleted.
+    pub removals: Vec<copy::UnconfirmedRemoval>,
+    /// The logs, for an export that is to send nothing of them.
     pub known: Vec<copy::KnownLog>,
 }
 
@@ -148,7 +150,8 @@ impl Node {
             }
         }
         logs.values_mut().for_each(|log| log.epoch_floor = end.epoch_floor);
-        Ok(Ok(View { opened, end, logs, known }))
+        let removals = opened.salvaged.iter().flat_map(|it| it.removals.clone()).collect();
+        Ok(Ok(View { opened, end, logs, removals, known }))
     }
 
     /// Asks for the batches and rows of a group that are not `known`.
