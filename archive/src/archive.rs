@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Damage, Error, FIRST_FORMAT, FORMAT, Former, Result, Store,
     codec::{self, Unreadable},
+    error::split_damage,
     layout, task,
 };
 
@@ -117,10 +118,38 @@ pub(crate) struct Loaded<M> {
 impl Archive {
     /// Opens an existing archive. Writes nothing.
     pub async fn open(store: Store) -> Result<Self> {
-        let Some(json) = store.get(layout::MANIFEST).await? else {
-            return Err(not_an_archive(&store, "it has no archive.json. Check the location"));
+        let manifest = match read_manifest(&store, layout::MANIFEST).await? {
+            Ok(manifest) => manifest,
+            Err(damage) => match read_manifest(&store, layout::MANIFEST_COPY).await? {
+                Ok(copy) => copy,
+                Err(_) if damage.problem == Damage::MISSING => {
+                    return Err(not_an_archive(&store, "it has no archive.json. Check the location"));
+                }
+                Err(_) => return Err(damage.into()),
+            },
         };
-        Ok(Self { store, manifest: Arc::new(Manifest::decode(&json)?) })
+        Ok(Self { store, manifest: Arc::new(manifest) })
+    }
+
+    /// Also opens an archive that has rounds but no intact manifest, for reading. Its ids are then
+    /// empty.
+    pub async fn open_damaged(store: Store) -> Result<Self> {
+        let error = match Self::open(store.clone()).await {
+            Err(error @ (Error::Damaged(_) | Error::NotAnArchive { .. })) => error,
+            opened => return opened,
+        };
+        let manifest = Manifest { patterns: vec!["*".to_owned()], ..Manifest::default() };
+        let archive = Self { store, manifest: Arc::new(manifest) };
+        let chains = archive.chains().await;
+        let has_rounds = chains.is_ok_and(|chains| chains.iter().any(|chain| chain.first_ms > 0));
+        if has_rounds { Ok(archive) } else { Err(error) }
+    }
+
+    /// What is wrong with the manifest and its copy, which earlier releases didn't write.
+    pub(crate) async fn manifest_damage(&self) -> Result<Vec<Damage>> {
+        let original = read_manifest(&self.store, layout::MANIFEST).await?.err();
+        let copy = read_manifest(&self.store, layout::MANIFEST_COPY).await?.err();
+        Ok(original.into_iter().chain(copy.filter(|copy| copy.problem != Damage::MISSING)).collect())
     }
 
     /// Opens an archive for writing, and creates it if the location is empty. Refuses the archive
@@ -228,6 +257,14 @@ impl Archive {
     pub(crate) async fn save(&self, name: &str, message: &impl Message) -> Result<()> {
         self.store.put(name, codec::seal(message, FIRST_FORMAT).0).await
     }
+}
+
+async fn read_manifest(store: &Store, name: &str) -> Result<Result<Manifest, Damage>> {
+    let Some(json) = store.get(name).await? else {
+        return Ok(Err(Damage::new(name.to_owned(), Damage::MISSING, 0, None)));
+    };
+    let decoded = split_damage(Manifest::decode(&json))?;
+    Ok(decoded.map_err(|damage| Damage { object: name.to_owned(), ..damage }))
 }
 
 fn not_an_archive(store: &Store, problem: &str) -> Error {

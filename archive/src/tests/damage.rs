@@ -8,14 +8,57 @@ use crate::{Answer, Error, Lookup, Outcome, layout};
 /// Two periods, and two more rounds.
 const ROUNDS: u64 = 10;
 
+/// Leaves the rounds without their copies, as release 0.8.0 wrote them.
+async fn remove_copies(archive: &Archive) {
+    archive.store.delete_folder("000001/copies").await.unwrap();
+}
+
+#[tokio::test]
+async fn either_copy_of_a_round_is_enough_and_repairs_the_other() {
+    let (_, archive, mut writer) = in_memory().await;
+    Cluster::default().commit_rounds(&mut writer, ROUNDS).await;
+    for round in 1..=ROUNDS {
+        for name in [layout::round(1, round), layout::round_copy(1, round)] {
+            archive.store.delete(&name).await.unwrap();
+            assert_eq!(archive.point_at(u64::MAX).await.unwrap().as_ref(), Some(writer.point()));
+            archive.store.put(&name, "rotten".into()).await.unwrap();
+            assert_eq!(archive.point(1, round).await.unwrap().header().round, round);
+            let found = findings(Verifier::new(&archive, 1, 0).await.unwrap().repair_indexes()).await;
+            let found: Vec<_> = found.into_iter().map(|it| (it.object, it.round)).collect();
+            assert_eq!(found, [(name, None)]);
+            assert_eq!(verify(&archive, 1).await, []);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_pinned_chain_is_not_deleted() {
+    let (_, archive, mut writer) = in_memory().await;
+    let mut cluster = Cluster::default();
+    cluster.commit_rounds(&mut writer, 1).await;
+    cluster.commit_rounds(&mut new_chain(&archive, 1).await, 1).await;
+    archive.store.put(&layout::mark(1, "restoring-0-1000"), Bytes::new()).await.unwrap();
+    for restore in [7, 8] {
+        archive.pin(1, restore).await.unwrap();
+    }
+    for restore in [7, 8] {
+        assert_eq!(archive.delete_chain(1).await, Ok(false));
+        archive.unpin(restore).await.unwrap();
+    }
+    assert_eq!(archive.delete_chain(1).await, Ok(true), "an expired pin doesn't count");
+    assert!(matches!(archive.pin(1, 9).await, Err(Error::NoSuchRound { .. })));
+}
+
 #[tokio::test]
 async fn verification_names_each_damaged_object_and_reads_are_never_wrong() {
     let (objects, archive, mut writer) = in_memory().await;
     let mut cluster = Cluster::default();
     cluster.commit_rounds(&mut writer, ROUNDS).await;
     writer.heartbeat().await.unwrap();
-    let (store, id) = (&archive.store, cluster.logs["a"].info.incarnation);
-    for name in objects.names().await.into_iter().filter(|name| name != layout::MANIFEST) {
+    remove_copies(&archive).await;
+    let store = &archive.store;
+    let log = &cluster.logs["a"].info;
+    for name in objects.names().await {
         let whole = store.get(&name).await.unwrap().unwrap();
         let mut flipped = whole.to_vec();
         flipped[whole.len() / 2] ^= 4;
@@ -23,7 +66,7 @@ async fn verification_names_each_damaged_object_and_reads_are_never_wrong() {
         for content in [Some(flipped.into()), Some(cut), Some(Bytes::new()), None] {
             match content {
                 Some(content) => store.put(&name, content).await.unwrap(),
-                None if name == layout::HEARTBEAT => continue,
+                None if name == layout::HEARTBEAT || name == layout::MANIFEST_COPY => continue,
                 None => store.delete(&name).await.unwrap(),
             }
             let found = verify(&archive, 1).await;
@@ -53,10 +96,20 @@ async fn verification_names_each_damaged_object_and_reads_are_never_wrong() {
                     }
                 }
             }
+            let point = archive.salvage_at(u64::MAX).await.unwrap().unwrap().point;
+            let all = point.records_of(log, "a");
+            let survey = archive.survey(&point, all, &mut |_| {}).await.unwrap();
+            let count = |spans: &[Span]| spans.iter().map(|s| s.to_offset - s.from_offset).sum::<u64>();
+            let damaged: u64 = survey.damage.iter().map(|damage| count(&damage.affected)).sum();
+            let is_needed = name.contains("/data/") || round > Some(8);
+            let intact = 2 * (ROUNDS - u64::from(is_needed));
+            assert_eq!(count(&survey.addressed) - damaged, intact, "{name}");
+
             let lookup = Lookup::new(store.clone(), 1 << 20);
             for batch in &cluster.logs["a"].batches[..ROUNDS as usize - 1] {
-                match lookup.read("a", id, batch.first_offset, 0).await {
-                    Ok(answer) => assert_eq!(answer, Answer::Found(vec![batch.clone()]), "{name}"),
+                match lookup.read(log, batch.first_offset, 0).await {
+                    Ok(Answer::Found(found)) => assert_eq!(found.batches, std::slice::from_ref(batch), "{name}"),
+Ok(other) => panic!("{name}: {other:?}"),
                     Err(error) => assert_eq!(error.damage().unwrap().object, name),
                 }
             }
@@ -74,6 +127,7 @@ async fn a_missing_round_is_not_taken_for_the_end() {
         let (_, archive, mut writer) = in_memory().await;
         let mut cluster = Cluster::default();
         cluster.commit_rounds(&mut writer, 12).await;
+remove_copies(&archive).await;
         for &round in rounds {
             archive.store.delete(&layout::round(1, round)).await.unwrap();
         }
@@ -90,6 +144,7 @@ async fn no_writer_fills_the_place_of_a_missing_round() {
     cluster.commit_rounds(&mut writer, 1).await;
     let mut paused = Writer::open(&archive, 1).await.unwrap();
     cluster.commit_rounds(&mut writer, 2).await;
+remove_copies(&archive).await;
     archive.store.delete(&layout::round(1, 2)).await.unwrap();
     assert_eq!(cluster.round(&mut paused).await, Ok(Outcome::Lost));
     let Err(Error::Damaged(damage)) = Writer::open(&archive, 1).await else { panic!("it opened") };

@@ -10,7 +10,7 @@ use quorate_proto::{
 use rand::{Rng, RngCore, SeedableRng, rngs::StdRng};
 
 use super::{cluster::Cluster, faulty_store::Fault, *};
-use crate::{Answer, Error, Lookup, Outcome, StoreOptions, codec::end_of};
+use crate::{Answer, Error, LogBatches, Lookup, Outcome, StoreOptions, codec::end_of};
 
 /// The batches that cuts have sent, by name and incarnation.
 type Sent = BTreeMap<(String, u64), Vec<StoredBatch>>;
@@ -67,30 +67,32 @@ async fn check_lookups(lookup: &Lookup, cluster: &Cluster, sent: &Sent) {
         let (id, end) = (log.info.incarnation, log.info.next_offset);
         let sent = &sent[&(name.clone(), id)];
         let holder = |offset| sent.iter().find(|b| (b.first_offset..end_of(b)).contains(&offset));
-        assert_eq!(lookup.read(name, id, end, 1).await, Ok(Answer::NotYet));
-        assert_eq!(lookup.read(name, id + 1, 0, 1).await, Ok(Answer::OtherIncarnation));
+        assert_eq!(lookup.read(&log.info, end, 1).await, Ok(Answer::NotYet));
+        let other = quorate_proto::v1::LogInfo { incarnation: id + 1, ..log.info.clone() };
+assert_eq!(lookup.read(&other, 0, 1).await, Ok(Answer::OtherIncarnation));
         for offset in 0..end {
             let batch = holder(offset).map_or(Answer::Absent, |b| Answer::Found(vec![b.clone()]));
-            let read = lookup.read(name, id, offset, usize::MAX).await.map(|answer| match answer {
-                Answer::Found(batches) => {
+            let read = lookup.read(&log.info, offset, usize::MAX).await.map(|answer| match answer {
+                Answer::Found(LogBatches { batches, .. }) => {
                     assert!(batches.windows(2).all(|b| end_of(&b[0]) == b[1].first_offset));
                     Answer::Found(batches[..1].to_vec())
                 }
-                other => other,
+                Answer::Absent => Answer::Absent,
+other => panic!("{other:?}"),
             });
             assert_eq!(read, Ok(batch), "{name} at {offset}");
             let next = (offset..end).find(|&offset| holder(offset).is_some());
-            let found = lookup.first_from(name, id, offset).await;
+            let found = lookup.first_from(&log.info, offset).await;
             assert_eq!(found, Ok(next.map_or(Answer::Absent, Answer::Found)));
             let from = (0..=offset).rev().take_while(|&offset| holder(offset).is_some()).last();
-            let found = lookup.contiguous_from(name, id, offset + 1).await;
+            let found = lookup.contiguous_from(&log.info, offset + 1).await;
             assert_eq!(found, Ok(from.map_or(Answer::Absent, Answer::Found)));
         }
         for time in log.batches.iter().flat_map(|b| [b.timestamp_ms, b.timestamp_ms + 1]).chain([0])
         {
             let first = sent.iter().find(|batch| batch.timestamp_ms >= time);
             let expected = first.map_or(Answer::NotYet, |batch| Answer::Found(batch.first_offset));
-            assert_eq!(lookup.offset_at(name, id, time).await, Ok(expected), "{name} at {time} ms");
+            assert_eq!(lookup.offset_at(&log.info, time).await, Ok(expected), "{name} at {time} ms");
         }
     }
 }
@@ -193,19 +195,21 @@ async fn lookups_span_chains_until_the_older_is_deleted() {
     let end_of_old = old.point().header().completed_ms;
     assert_eq!(archive.point_at(end_of_old).await.unwrap().as_ref(), Some(old.point()));
 
-    let (lookup, id) = (Lookup::new(archive.store.clone(), 0), cluster.logs["a"].info.incarnation);
+let lookup = Lookup::new(archive.store.clone(), 0);
+let log = cluster.logs["a"].info.clone();
     let first = cluster.logs["a"].batches[..1].to_vec();
-    assert_eq!(lookup.contiguous_from("a", id, 16).await, Ok(Answer::Found(0)));
-    assert_eq!(lookup.read("a", id, 1, 1).await, Ok(Answer::Found(first)));
+    assert_eq!(lookup.contiguous_from(&log, 16).await, Ok(Answer::Found(0)));
+    let read = lookup.read(&log, 1, 1).await.unwrap();
+assert!(matches!(read, Answer::Found(found) if found.batches == first));
     *objects.fault.lock() = Some(Fault::Down);
-    assert!(lookup.read("a", id, 9, 1).await.unwrap_err().is_retryable());
+    assert!(lookup.read(&log, 9, 1).await.unwrap_err().is_retryable());
     *objects.fault.lock() = None;
 
     archive.accept_gaps(1, 1).await.unwrap();
     archive.delete_chain(1).await.unwrap();
     assert!(objects.names().await.iter().all(|n| n == "archive.json" || n.starts_with("000002/")));
-    assert_eq!(lookup.read("a", id, 1, 1).await, Ok(Answer::Absent));
-    assert_eq!(lookup.offset_at("a", id, 0).await, Ok(Answer::Found(8)));
+    assert_eq!(lookup.read(&log, 1, 1).await, Ok(Answer::Absent));
+    assert_eq!(lookup.offset_at(&log, 0).await, Ok(Answer::Found(8)));
     assert_eq!(archive.point_at(end_of_old).await, Ok(None));
     assert_eq!(cluster.round(&mut old).await, Err(Error::NoSuchRound { chain: 1, round: 6 }));
 }

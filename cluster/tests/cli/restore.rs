@@ -1,6 +1,9 @@
 //! `quorate restore`, from an archive in a folder.
 
 mod advice;
+mod damage;
+mod fit;
+mod lineage;
 mod placed;
 mod resume;
 pub mod survivors;
@@ -269,6 +272,8 @@ fn principals_are_printed_and_the_audit_log_gets_another_name() {
     );
     assert_eq!(names(&new), ["l", "restored/_quorate/audit"]);
     assert_eq!(read(&new, "restored/_quorate/audit"), read(&old, "_quorate/audit"));
+
+    assert!(!new.quorate_with(&["append", "restored/_quorate/audit"], b"x\n").status.success());
 
     ok(&new, "log delete l --yes");
     assert!(ok(&new, &restore).contains("_quorate/audit is left out"));

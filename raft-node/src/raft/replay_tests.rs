@@ -96,6 +96,20 @@ fn history() -> Vec<RawEntry> {
 }
 
 #[tokio::test]
+async fn an_uncommitted_trim_is_named() {
+    let trim = quorate_state_machine::command::TrimLog {
+        name: LogName::new("a").unwrap(),
+        before: quorate_state_machine::types::Offset(1),
+        incarnation: None,
+    };
+    let commands = [create("a"), create("b"), append("a"), trim.into()];
+    let node = Node::new(entries(commands.map(Some).into()), 2, None).await;
+    let salvaged = whole_log(&node.store, &node.log, None, |_, _| {}).await.unwrap();
+    let trimmed = UnconfirmedRemoval { log: "a".into(), from_offset: 0, to_offset: 1, deleted: false };
+    assert_eq!(salvaged.removals, [trimmed]);
+}
+
+#[tokio::test]
 async fn everything_after_the_highest_known_commit_point_is_unconfirmed() {
     let logs = |a, b: &[&str]| {
         let b = b.iter().map(|b| (b.to_string(), 0));

@@ -11,7 +11,7 @@ use super::{append, archive, document, ok, read, refused, words};
 use crate::cluster::{Cluster, Guard, text};
 
 /// The data objects of the cluster's archive.
-fn objects(cluster: &Cluster) -> Vec<PathBuf> {
+pub(super) fn objects(cluster: &Cluster) -> Vec<PathBuf> {
     let folder = fs::read_dir(cluster.path("archive/000001/data")).expect("a folder");
     folder.map(|entry| entry.expect("an entry").path()).collect()
 }
@@ -31,7 +31,7 @@ fn an_interrupted_restore_is_read_only_and_continues_at_the_same_point() {
     let records: Vec<String> = (0..700).map(|n| format!("{n:010000}")).collect();
     append(&cluster, "big", &records.join(" "));
     append(&cluster, "small", "a");
-    let restore = format!("{} --at now --prefix r/", archive(&cluster));
+    let restore = format!("{} --at now --prefix r/ --no-precheck", archive(&cluster));
     append(&cluster, "big", "last");
     // Reading a pipe without a writer never ends.
     let object = next_object(&cluster);
@@ -93,7 +93,7 @@ fn damage_stops_a_restore_and_the_error_names_the_last_good_time() {
     ok(&cluster, "log delete l --yes");
 
     let parts = ["is damaged", "affects l (offsets 2 to 4)", "last good round is 1", "read-only"];
-    let message = refused(&cluster, &restore, &parts);
+    let message = refused(&cluster, &format!("{restore} --no-precheck"), &parts);
     let time = message.split_once("--at ").and_then(|(_, rest)| rest.split(' ').next());
     let other = refused(&cluster, &format!("{restore} --all-history"), &["is unfinished"]);
     cluster.paste_ok(crate::advice::quoted_command(&other));

@@ -54,7 +54,7 @@ fn a_restore_that_stops_among_the_rows_or_the_records_continues() {
     let table = TestTable(&cluster, "t").create();
     table.write("a=1 b=1");
     table.trim(2);
-    let restore = format!("{} --prefix r/", archive(&cluster));
+    let restore = format!("{} --prefix r/ --no-precheck", archive(&cluster));
     let objects = ["a c=1", "d=1", "b=2"].map(|words| {
         table.write(words);
         next_object(&cluster)

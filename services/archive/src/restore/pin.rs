@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use quorate_archive::{Archive, Error};
-use quorate_client::{Client, Consistency};
+use quorate_client::{Client, Consistency, ErrorKind};
 use quorate_kit::{exit::Failure, listing::Listing, output::Output};
 
 use super::{
@@ -77,7 +77,11 @@ pub(crate) async fn chain_being_restored(
     client: &Client,
     archive: &Archive,
 ) -> Result<u64, quorate_client::Error> {
-    let listed = Listing::of(client, "", &Consistency::linearizable()).await?;
+    let listed = match Listing::of(client, "", &Consistency::linearizable()).await {
+        // An archiver of only some logs then relies on the pins.
+        Err(error) if error.kind() == ErrorKind::NotAllowed => return Ok(0),
+        listed => listed?,
+    };
     let id = label::archive(&archive.manifest().id);
     let labels = listed.logs.iter().filter_map(|log| Label::parse(&log.copying));
     Ok(labels.filter(|label| label.archive == id).map(|label| label.chain).max().unwrap_or(0))
