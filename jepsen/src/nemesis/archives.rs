@@ -65,6 +65,8 @@ pub(super) async fn rot(strike: &mut Strike<'_>) -> Result<Effect> {
     let victim = Victim::create(world, &archive, &value).await?;
     archive.until_current().await?;
     let (object, at) = archive.store.find(archive.chain()?, &value[2000..2032]).await?;
+    victim.append(b"intact").await?;
+    archive.until_current().await?;
     archive.store.flip_bit(&object, at).await?;
     strike.begin();
 
@@ -72,6 +74,7 @@ pub(super) async fn rot(strike: &mut Strike<'_>) -> Result<Effect> {
         if let Some(complaint) = victim.restore().await?.filter(|said| !said.contains(&object)) {
             world.recorder.fault(format!("a restore has not reached the damage: {complaint}"));
         }
+        victim.restore_the_rest(&object).await?;
         strike.last().await;
         victim.replace_chain(&object).await?;
         victim.check_restorable(&object).await?;
@@ -83,7 +86,7 @@ pub(super) async fn rot(strike: &mut Strike<'_>) -> Result<Effect> {
     healed.map(|()| Effect::new(1, "damaged objects named"))
 }
 
-/// A log whose only record rots in the archive.
+/// A log whose first record rots in the archive.
 struct Victim<'a> {
     world: &'a World,
     archive: &'a Archive,
@@ -97,14 +100,42 @@ impl<'a> Victim<'a> {
         let site = world.site(archive.site);
         let client = site.client()?;
         let log = format!("{OWN_LOGS}{}", world.recorder.process());
+        let victim = Self { world, archive, site, client, log };
+        victim.append(value).await?;
+        Ok(victim)
+    }
+
+    async fn append(&self, value: &[u8]) -> Result<()> {
+        let Self { client, log, .. } = self;
         let producer = Some((ProducerId::random(), 0));
         let options = AppendOptions { producer, ..AppendOptions::default() };
         let append = async || {
-            client.create_log(&log, true).await?;
-            Ok(client.append_with(&log, Batch::of([value.to_vec()])?, &options).await?)
+            client.create_log(log, true).await?;
+            Ok(client.append_with(log, Batch::of([value.to_vec()])?, &options).await?)
         };
         until_slowly("appending a record", TIMEOUT, append).await?;
-        Ok(Self { world, archive, site, client, log })
+        Ok(())
+    }
+
+    /// Checks that the damage doesn't keep the second record from being restored.
+    async fn restore_the_rest(&self, object: &str) -> Result<()> {
+        let prefix = format!("{OWN_LOGS}{}/", self.world.recorder.process());
+        let words = ["--yes", "--skip-damaged", "--logs", &self.log, "--prefix", &prefix];
+        let ended = commands::output(self.archive.restore(&self.site, &words)?).await?;
+        let said = String::from_utf8_lossy(&ended.stderr);
+        let copy = format!("{prefix}{}", self.log);
+        let restored = self.records(&copy).await?;
+        let original = self.records(&self.log).await?;
+        // An operation may interrupt the restore, but the damage must not.
+        let is_right = match ended.status.success() {
+            true => restored.iter().skip(1).eq(original.iter().skip(1)),
+            false => !said.contains(object),
+        };
+        if !is_right {
+            let what = format!("{copy} has {restored:?} instead of {original:?}: {said}");
+            bail!(Finding { name: "restore-differs", what });
+        }
+        self.delete(&copy).await
     }
 
     /// Restores it next to the original, and checks whatever was written. Returns the message of a
