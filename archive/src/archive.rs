@@ -123,7 +123,10 @@ impl Archive {
             Err(damage) => match read_manifest(&store, layout::MANIFEST_COPY).await? {
                 Ok(copy) => copy,
                 Err(_) if damage.problem == Damage::MISSING => {
-                    return Err(not_an_archive(&store, "it has no archive.json. Check the location"));
+                    return Err(not_an_archive(
+                        &store,
+                        "it has no archive.json. Check the location",
+                    ));
                 }
                 Err(_) => return Err(damage.into()),
             },
@@ -149,7 +152,10 @@ impl Archive {
     pub(crate) async fn manifest_damage(&self) -> Result<Vec<Damage>> {
         let original = read_manifest(&self.store, layout::MANIFEST).await?.err();
         let copy = read_manifest(&self.store, layout::MANIFEST_COPY).await?.err();
-        Ok(original.into_iter().chain(copy.filter(|copy| copy.problem != Damage::MISSING)).collect())
+        Ok(original
+            .into_iter()
+            .chain(copy.filter(|copy| copy.problem != Damage::MISSING))
+            .collect())
     }
 
     /// Opens an archive for writing, and creates it if the location is empty. Refuses the archive

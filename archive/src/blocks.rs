@@ -74,8 +74,14 @@ impl Block {
 pub(crate) type Wanted = HashMap<(String, u64), Range<u64>>;
 
 pub(crate) fn wanted(spans: Vec<Span>) -> Arc<Wanted> {
-    let entry = |span: Span| ((span.log, span.incarnation), span.from_offset..span.to_offset);
-    Arc::new(spans.into_iter().filter(|s| s.from_offset < s.to_offset).map(entry).collect())
+    let mut wanted = Wanted::new();
+    for span in spans.into_iter().filter(|span| !span.offsets().is_empty()) {
+        // Only gaps separate the pieces of one ancestor.
+        let offsets = span.offsets();
+        let all = wanted.entry((span.log, span.incarnation)).or_insert(offsets.clone());
+        *all = all.start.min(offsets.start)..all.end.max(offsets.end);
+    }
+    Arc::new(wanted)
 }
 
 impl Archive {
@@ -185,7 +191,8 @@ impl Archive {
             let mut damage = Vec::new();
             for (run, range) in chunk.chunk_by(is_adjacent).zip(ranges) {
                 let position = run[0].block.position;
-                damage.extend(unpack(chain, run, range.as_ref(), position, |b| found.push(b)).err());
+                damage
+                    .extend(unpack(chain, run, range.as_ref(), position, |b| found.push(b)).err());
             }
             Ok((found, damage))
         })

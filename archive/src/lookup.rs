@@ -9,7 +9,10 @@ use futures::{FutureExt, future::BoxFuture};
 use quorate_proto::v1::{LogInfo, StoredBatch};
 use tokio::sync::OnceCell;
 
-use self::{heads::Heads, holders::Holder};
+use self::{
+    heads::Heads,
+    holders::{Endings, Holder},
+};
 use crate::{
     Archive, Error, Located, LogBatches, Point, Result, Store, blocks, cache::Cache, codec,
     error::split_damage, packer::BLOCK_BYTES,
@@ -48,8 +51,8 @@ struct Shared {
     indexes: Cache<(u64, u64), Point>,
     /// By log, chain and period. They keep a reader going when whole indexes are evicted.
     extracts: Cache<(Key, u64, u64), Extract>,
-    /// By log and chain.
-    ancestors: Cache<(Key, u64), Vec<Arc<Point>>>,
+    /// By the incarnations of a log and of the wanted ancestors, and by chain.
+    endings: Cache<(u64, Vec<u64>, u64), Endings>,
     /// By log, chain and offsets.
     chunks: Cache<(Key, u64, Range<u64>), Vec<StoredBatch>>,
 }
@@ -62,7 +65,7 @@ type Search<'a, T> = dyn Fn(Vec<Holder>) -> BoxFuture<'a, Result<Option<T>>> + S
 
 /// What a period says about one log.
 struct Extract {
-    /// The log's next offset and last timestamp at the period's end. `None` before its creation.
+    /// The log's next offset and last timestamp at the period's end. `None` if it doesn't exist.
     end: Option<(u64, u64)>,
     chunks: Vec<Vec<Located>>,
 }
@@ -71,10 +74,6 @@ impl Extract {
     fn new(point: &Point, key: &Key) -> (Self, usize) {
         let log = point.incarnation(&key.0, key.1);
         let end = log.map(|log| (log.info.next_offset, log.info.last_timestamp_ms));
-        let mut inherited = point.log(&key.0).into_iter().flat_map(|log| &log.inherited);
-        // An incarnation that has a successor has reached all that it ever will.
-        let has_successor = inherited.any(|piece| piece.incarnation == key.1);
-        let end = end.or(has_successor.then_some((u64::MAX, u64::MAX)));
         let blocks = blocks::locate(&key.0, key.1, point.blocks.get(key).into_iter().flatten());
         let bytes = blocks.len() * ADDRESS_BYTES;
         (Self { end, chunks: blocks::chunks(blocks, BLOCK_BYTES as u64) }, bytes)
@@ -108,7 +107,7 @@ impl Lookup {
             read_ahead: READ_AHEAD.min(chunk_bytes / BLOCK_BYTES / 2),
             indexes: Cache::new(cache_bytes / 16 * 3),
             extracts: Cache::new(cache_bytes / 8),
- ancestors: Cache::new(cache_bytes / 16),
+            endings: Cache::new(cache_bytes / 16),
             chunks: Cache::new(chunk_bytes),
         }))
     }
@@ -281,7 +280,10 @@ impl Lookup {
         for batch in &batches[batches.partition_point(|batch| codec::end_of(batch) <= offset)..] {
             bytes += batch.batch.len();
             let is_past_fork = codec::end_of(batch) > holder.span.to_offset;
- if is_past_fork || batch.first_offset > next_offset || (bytes > max_bytes && !found.is_empty()) {
+            if is_past_fork
+                || batch.first_offset > next_offset
+                || (bytes > max_bytes && !found.is_empty())
+            {
                 break;
             }
             next_offset = codec::end_of(batch);
@@ -321,10 +323,12 @@ impl Lookup {
         has_reached: impl Fn((u64, u64)) -> bool,
     ) -> Result<Arc<Extract>> {
         let (mut low, mut high, mut found) = (1, head.header().period, None);
+        // An incarnation that `head` lacks was in the first period, so its absence means its end.
+        let has_ended = head.incarnation(&key.0, key.1).is_none();
         while low < high {
             let middle = low.midpoint(high);
             let extract = self.extract(head.header().chain, middle, key).await?;
-            match extract.end.is_some_and(&has_reached) {
+            match extract.end.map_or(has_ended, &has_reached) {
                 true => (high, found) = (middle, Some(extract)),
                 false => low = middle + 1,
             }

@@ -41,7 +41,10 @@ impl Archive {
     /// Whether a restore has pinned the chain within the last week.
     pub async fn is_pinned(&self, chain: u64) -> Result<bool> {
         let marks = self.marks().await?.0;
-        let expiry = |kind: &str| kind.strip_prefix(RESTORING)?.split_once('-')?.1.parse::<u64>().ok();
-        Ok(marks.iter().any(|(marked, kind)| *marked == chain && expiry(kind) > Some(now().as_secs())))
+        let expiry =
+            |kind: &str| kind.strip_prefix(RESTORING)?.split_once('-')?.1.parse::<u64>().ok();
+        Ok(marks
+            .iter()
+            .any(|(marked, kind)| *marked == chain && expiry(kind) > Some(now().as_secs())))
     }
 }

@@ -8,6 +8,9 @@ use quorate_proto::v1::LogInfo;
 use super::{Key, Lookup, heads::Snapshot, memory_of};
 use crate::{Error, Point, Result, Span};
 
+/// See [`Archive::endings`](crate::Archive::endings).
+pub(super) type Endings = Vec<Arc<Point>>;
+
 /// Consecutive records in one chain.
 pub(super) struct Holder {
     /// A round that has all of them.
@@ -49,29 +52,60 @@ impl Lookup {
             add(&mut holders, head, log, &log.name);
         }
         let is_inherited = log.lineage.last().is_some_and(|fork| offset < fork.next_offset);
-        if !is_inherited || holders.iter().any(|holder| holder.has(offset)) {
-            return Ok(holders);
-        }
-        for head in &heads.points {
-            let endings = self.ancestors(head, log).await?;
-            for ending in endings.iter() {
-                for info in ending.logs().map(|ancestor| &ancestor.info) {
-                    let is_alive = head.incarnation(&info.name, info.incarnation).is_some();
-                    add(&mut holders, if is_alive { head } else { ending }, log, &info.name);
+        if is_inherited && !holders.iter().any(|holder| holder.has(offset)) {
+            for head in &heads.points {
+                let endings = self.ancestors(head, log).await?;
+                for ending in endings.iter() {
+                    for info in ending.logs().map(|ancestor| &ancestor.info) {
+                        let is_alive = head.incarnation(&info.name, info.incarnation).is_some();
+                        add(&mut holders, if is_alive { head } else { ending }, log, &info.name);
+                    }
                 }
             }
+        }
+        holders.retain(|holder| holder.span.to_offset > offset);
+        for holder in &mut holders {
+            self.anchor(holder, log).await?;
         }
         Ok(holders)
     }
 
-    async fn ancestors(&self, head: &Point, log: &LogInfo) -> Result<Arc<Vec<Arc<Point>>>> {
-        let wanted: HashSet<u64> = log.lineage.iter().map(|fork| fork.incarnation).collect();
+    /// A binary search over the periods needs the incarnation in the first or the last of them. If
+    /// it is in neither, the holder gets an earlier head.
+    async fn anchor(&self, holder: &mut Holder, log: &LogInfo) -> Result<()> {
+        let key = holder.key();
+        let header = holder.head.header();
+        if holder.head.incarnation(&key.0, key.1).is_some()
+            || header.period == 1
+            || self.extract(header.chain, 1, &key).await?.end.is_some()
+        {
+            return Ok(());
+        }
+        let endings = self.endings(&holder.head, log.incarnation, vec![key.1]).await?;
+        if let Some(ending) = endings.iter().find(|point| point.log(&key.0).is_some()) {
+            holder.head = ending.clone();
+        }
+        Ok(())
+    }
+
+    async fn ancestors(&self, head: &Point, log: &LogInfo) -> Result<Arc<Endings>> {
+        let incarnations = log.lineage.iter().map(|fork| fork.incarnation).collect();
+        self.endings(head, log.incarnation, incarnations).await
+    }
+
+    /// Cached for each successor, because a later one may inherit more records.
+    async fn endings(
+        &self,
+        head: &Point,
+        successor: u64,
+        incarnations: Vec<u64>,
+    ) -> Result<Arc<Endings>> {
+        let wanted: HashSet<u64> = incarnations.iter().copied().collect();
         let search = async {
             let endings = self.archive().await?.endings(head, &wanted).await?;
             let bytes: usize = endings.iter().map(memory_of).sum();
             Ok::<_, Error>((endings.into_iter().map(Arc::new).collect::<Vec<_>>(), bytes))
         };
-        let key = (log.name.clone(), log.incarnation);
-        self.0.ancestors.get((key, head.header().chain), search.boxed()).await
+        self.0.endings.get((successor, incarnations, head.header().chain), search.boxed()).await
     }
 }

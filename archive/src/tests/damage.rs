@@ -23,7 +23,8 @@ async fn either_copy_of_a_round_is_enough_and_repairs_the_other() {
             assert_eq!(archive.point_at(u64::MAX).await.unwrap().as_ref(), Some(writer.point()));
             archive.store.put(&name, "rotten".into()).await.unwrap();
             assert_eq!(archive.point(1, round).await.unwrap().header().round, round);
-            let found = findings(Verifier::new(&archive, 1, 0).await.unwrap().repair_indexes()).await;
+            let found =
+                findings(Verifier::new(&archive, 1, 0).await.unwrap().repair_indexes()).await;
             let found: Vec<_> = found.into_iter().map(|it| (it.object, it.round)).collect();
             assert_eq!(found, [(name, None)]);
             assert_eq!(verify(&archive, 1).await, []);
@@ -99,7 +100,8 @@ async fn verification_names_each_damaged_object_and_reads_are_never_wrong() {
             let point = archive.salvage_at(u64::MAX).await.unwrap().unwrap().point;
             let all = point.records_of(log, "a");
             let survey = archive.survey(&point, all, &mut |_| {}).await.unwrap();
-            let count = |spans: &[Span]| spans.iter().map(|s| s.to_offset - s.from_offset).sum::<u64>();
+            let count =
+                |spans: &[Span]| spans.iter().map(|s| s.to_offset - s.from_offset).sum::<u64>();
             let damaged: u64 = survey.damage.iter().map(|damage| count(&damage.affected)).sum();
             let is_needed = name.contains("/data/") || round > Some(8);
             let intact = 2 * (ROUNDS - u64::from(is_needed));
@@ -108,8 +110,10 @@ async fn verification_names_each_damaged_object_and_reads_are_never_wrong() {
             let lookup = Lookup::new(store.clone(), 1 << 20);
             for batch in &cluster.logs["a"].batches[..ROUNDS as usize - 1] {
                 match lookup.read(log, batch.first_offset, 0).await {
-                    Ok(Answer::Found(found)) => assert_eq!(found.batches, std::slice::from_ref(batch), "{name}"),
-Ok(other) => panic!("{name}: {other:?}"),
+                    Ok(Answer::Found(found)) => {
+                        assert_eq!(found.batches, std::slice::from_ref(batch), "{name}")
+                    }
+                    Ok(other) => panic!("{name}: {other:?}"),
                     Err(error) => assert_eq!(error.damage().unwrap().object, name),
                 }
             }
@@ -127,7 +131,7 @@ async fn a_missing_round_is_not_taken_for_the_end() {
         let (_, archive, mut writer) = in_memory().await;
         let mut cluster = Cluster::default();
         cluster.commit_rounds(&mut writer, 12).await;
-remove_copies(&archive).await;
+        remove_copies(&archive).await;
         for &round in rounds {
             archive.store.delete(&layout::round(1, round)).await.unwrap();
         }
@@ -144,7 +148,7 @@ async fn no_writer_fills_the_place_of_a_missing_round() {
     cluster.commit_rounds(&mut writer, 1).await;
     let mut paused = Writer::open(&archive, 1).await.unwrap();
     cluster.commit_rounds(&mut writer, 2).await;
-remove_copies(&archive).await;
+    remove_copies(&archive).await;
     archive.store.delete(&layout::round(1, 2)).await.unwrap();
     assert_eq!(cluster.round(&mut paused).await, Ok(Outcome::Lost));
     let Err(Error::Damaged(damage)) = Writer::open(&archive, 1).await else { panic!("it opened") };

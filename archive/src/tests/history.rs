@@ -69,17 +69,18 @@ async fn check_lookups(lookup: &Lookup, cluster: &Cluster, sent: &Sent) {
         let holder = |offset| sent.iter().find(|b| (b.first_offset..end_of(b)).contains(&offset));
         assert_eq!(lookup.read(&log.info, end, 1).await, Ok(Answer::NotYet));
         let other = quorate_proto::v1::LogInfo { incarnation: id + 1, ..log.info.clone() };
-assert_eq!(lookup.read(&other, 0, 1).await, Ok(Answer::OtherIncarnation));
+        assert_eq!(lookup.read(&other, 0, 1).await, Ok(Answer::OtherIncarnation));
         for offset in 0..end {
             let batch = holder(offset).map_or(Answer::Absent, |b| Answer::Found(vec![b.clone()]));
-            let read = lookup.read(&log.info, offset, usize::MAX).await.map(|answer| match answer {
-                Answer::Found(LogBatches { batches, .. }) => {
-                    assert!(batches.windows(2).all(|b| end_of(&b[0]) == b[1].first_offset));
-                    Answer::Found(batches[..1].to_vec())
-                }
-                Answer::Absent => Answer::Absent,
-other => panic!("{other:?}"),
-            });
+            let read =
+                lookup.read(&log.info, offset, usize::MAX).await.map(|answer| match answer {
+                    Answer::Found(LogBatches { batches, .. }) => {
+                        assert!(batches.windows(2).all(|b| end_of(&b[0]) == b[1].first_offset));
+                        Answer::Found(batches[..1].to_vec())
+                    }
+                    Answer::Absent => Answer::Absent,
+                    other => panic!("{other:?}"),
+                });
             assert_eq!(read, Ok(batch), "{name} at {offset}");
             let next = (offset..end).find(|&offset| holder(offset).is_some());
             let found = lookup.first_from(&log.info, offset).await;
@@ -92,7 +93,11 @@ other => panic!("{other:?}"),
         {
             let first = sent.iter().find(|batch| batch.timestamp_ms >= time);
             let expected = first.map_or(Answer::NotYet, |batch| Answer::Found(batch.first_offset));
-            assert_eq!(lookup.offset_at(&log.info, time).await, Ok(expected), "{name} at {time} ms");
+            assert_eq!(
+                lookup.offset_at(&log.info, time).await,
+                Ok(expected),
+                "{name} at {time} ms"
+            );
         }
     }
 }
@@ -195,12 +200,12 @@ async fn lookups_span_chains_until_the_older_is_deleted() {
     let end_of_old = old.point().header().completed_ms;
     assert_eq!(archive.point_at(end_of_old).await.unwrap().as_ref(), Some(old.point()));
 
-let lookup = Lookup::new(archive.store.clone(), 0);
-let log = cluster.logs["a"].info.clone();
+    let lookup = Lookup::new(archive.store.clone(), 0);
+    let log = cluster.logs["a"].info.clone();
     let first = cluster.logs["a"].batches[..1].to_vec();
     assert_eq!(lookup.contiguous_from(&log, 16).await, Ok(Answer::Found(0)));
     let read = lookup.read(&log, 1, 1).await.unwrap();
-assert!(matches!(read, Answer::Found(found) if found.batches == first));
+    assert!(matches!(read, Answer::Found(found) if found.batches == first));
     *objects.fault.lock() = Some(Fault::Down);
     assert!(lookup.read(&log, 9, 1).await.unwrap_err().is_retryable());
     *objects.fault.lock() = None;

@@ -308,7 +308,7 @@ fn read_archive(archive: Arc<dyn Archive>) -> ReadArchive {
         Box::pin(async move {
             let batches = archive.batches(&log, offset).await;
             let batches = batches.map(|found| found.unwrap_or_default().batches);
- batches.map_err(|why| why.into_status().message().into())
+            batches.map_err(|why| why.into_status().message().into())
         })
     })
 }

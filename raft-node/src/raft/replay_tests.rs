@@ -105,7 +105,8 @@ async fn an_uncommitted_trim_is_named() {
     let commands = [create("a"), create("b"), append("a"), trim.into()];
     let node = Node::new(entries(commands.map(Some).into()), 2, None).await;
     let salvaged = whole_log(&node.store, &node.log, None, |_, _| {}).await.unwrap();
-    let trimmed = UnconfirmedRemoval { log: "a".into(), from_offset: 0, to_offset: 1, deleted: false };
+    let trimmed =
+        UnconfirmedRemoval { log: "a".into(), from_offset: 0, to_offset: 1, deleted: false };
     assert_eq!(salvaged.removals, [trimmed]);
 }
 

@@ -68,14 +68,22 @@ async fn check(
     for chain in &chains {
         match check_chain(archive, chain.number, document, &mut found, &progress).await {
             Ok(()) => {
-                let harms = |damage: &Damage| damage.chain == chain.number && damage.round.is_some();
+                let harms =
+                    |damage: &Damage| damage.chain == chain.number && damage.round.is_some();
                 if !found.iter().any(harms) {
                     record_intact(archive, chain, output).await;
                 }
             }
             // An archiver has deleted the chain meanwhile.
             Err(Error::NoSuchRound { .. }) => {}
-            Err(error) => return Err(failure(error)),
+            Err(error) => {
+                let why = error.to_string();
+                if archive.record_failed_verification(chain.number, &why).await.is_err() {
+                    output
+                        .note("warning: can't record in the archive that verification has failed");
+                }
+                return Err(failure(error));
+            }
         }
     }
     progress.done();
@@ -108,7 +116,8 @@ async fn record_intact(archive: &Archive, chain: &Chain, output: Output) {
         });
     }
     if chain.last_round > 0
-        && let Err(error) = archive.record_verification(number, chain.last_round, units::now_ms()).await
+        && let Err(error) =
+            archive.record_verification(number, chain.last_round, units::now_ms()).await
     {
         let why = failure(error);
         output.note(&format!("warning: can't record that chain {number} is verified: {why}"));
@@ -152,7 +161,9 @@ fn text(document: &Document, run_command: Option<&str>) -> String {
     let result = match (document.damage.len(), run_command) {
         (0, _) => "no damage".to_owned(),
         (count, Some(run)) if document.damage.iter().any(|damage| damage.round.is_some()) => {
-            format!("{count} damaged. {run} replaces a damaged chain that is in use, and a restore with --skip-damaged gets all that is intact")
+            format!(
+                "{count} damaged. {run} replaces a damaged chain that is in use, and a restore with --skip-damaged gets all that is intact"
+            )
         }
         (count, _) => format!("{count} damaged"),
     };

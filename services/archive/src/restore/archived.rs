@@ -46,8 +46,10 @@ pub(super) fn round_of(point: &Point) -> Round {
 /// The parts that supply a table's rows below an offset.
 pub(super) fn row_parts(round: Round, table: &quorate_archive::Log, to_offset: u64) -> Vec<Part> {
     let [stored, records] = table.row_spans(to_offset);
-    let mut parts =
-        vec![Part::new(Kind::StoredRows, round, stored), Part::new(Kind::RowRecords, round, records)];
+    let mut parts = vec![
+        Part::new(Kind::StoredRows, round, stored),
+        Part::new(Kind::RowRecords, round, records),
+    ];
     parts::join(&mut parts);
     parts
 }
@@ -93,7 +95,16 @@ impl Archived {
         }
         let round = round_of(&point);
         let points = [(round, point)].into();
-        Ok(Self { archive, chains, round, points, exact_ms, at_ms, lost_rounds, damage: Vec::new() })
+        Ok(Self {
+            archive,
+            chains,
+            round,
+            points,
+            exact_ms,
+            at_ms,
+            lost_rounds,
+            damage: Vec::new(),
+        })
     }
 
     /// Whether one of the loaded chains is known to have damage.
@@ -193,8 +204,14 @@ impl Archived {
                 let offsets = later.contiguous_from..later.contiguous_from;
                 // The rows that the round has stored are those of its end.
                 let lacks_rows = later.info.table.is_some();
-                let empty =
-                    Log { offsets, cursors: Vec::new(), parts: Vec::new(), bytes: 0, lacks_rows, ..planned(next, later) };
+                let empty = Log {
+                    offsets,
+                    cursors: Vec::new(),
+                    parts: Vec::new(),
+                    bytes: 0,
+                    lacks_rows,
+                    ..planned(next, later)
+                };
                 logs.insert(name.clone(), empty);
             }
             if let Some(log) = logs.get(name).filter(|log| same(log))
@@ -216,8 +233,8 @@ impl Archived {
                 }
                 let end = batch.first_offset + u64::from(batch.count);
                 let added = span(log, log.offsets.end..end);
-log.parts.push(Part::new(Kind::Records, round_of(next), added));
-parts::join(&mut log.parts);
+                log.parts.push(Part::new(Kind::Records, round_of(next), added));
+                parts::join(&mut log.parts);
                 log.offsets.end = end;
                 log.bytes += batch.batch.len() as u64;
                 log.info.writer_epoch = log.info.writer_epoch.max(batch.writer_epoch);
@@ -237,7 +254,8 @@ parts::join(&mut log.parts);
         let table = self.point().log(&log.info.name);
         let table = table.filter(|it| !log.salvaged && it.info.incarnation == log.info.incarnation);
         // All rows take effect before the first batch is sent, so a copy with a record has its rows.
-        if let Some(table) = table.filter(|_| log.needs_rows() && next_offset == log.offsets.start) {
+        if let Some(table) = table.filter(|_| log.needs_rows() && next_offset == log.offsets.start)
+        {
             log.parts.splice(..0, row_parts(self.round, table, next_offset));
         }
         parts::join(&mut log.parts);

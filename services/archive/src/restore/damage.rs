@@ -74,7 +74,10 @@ impl Checker<'_> {
                 let parts = divide(&logs[member.log].parts[member.part], &addressed, &damaged);
                 divided.insert((member.log, member.part), parts);
             }
-            survey.damage.into_iter().for_each(|damage| remember(&mut self.archived.damage, damage));
+            survey
+                .damage
+                .into_iter()
+                .for_each(|damage| remember(&mut self.archived.damage, damage));
         }
         for (index, log) in logs.iter_mut().enumerate() {
             for (at, part) in std::mem::take(&mut log.parts).into_iter().enumerate() {

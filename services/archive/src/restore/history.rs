@@ -102,7 +102,8 @@ impl Archived {
         let revived: Vec<&String> = revived.map(|log| &log.name).collect();
         if !revived.is_empty() {
             let names = names::some_of(&revived);
-            notes.push(format!("this brings back records that were trimmed on request, in {names}"));
+            notes
+                .push(format!("this brings back records that were trimmed on request, in {names}"));
         }
         Ok(())
     }
@@ -137,8 +138,9 @@ impl Archived {
                     let trimmed = block.first_offset..block.next_offset.min(log.info.start_offset);
                     let inside = member.span.within(&trimmed);
                     let records = block.next_offset.saturating_sub(block.first_offset).max(1);
-                    log.bytes +=
-                        u64::from(block.raw_bytes) * (inside.to_offset - inside.from_offset) / records;
+                    log.bytes += u64::from(block.raw_bytes)
+                        * (inside.to_offset - inside.from_offset)
+                        / records;
                 }
             }
         }

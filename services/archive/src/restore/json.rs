@@ -87,8 +87,8 @@ impl<'a> PlanView<'a> {
             groups: plan.survivors.groups.iter().map(group).collect(),
             notes: &plan.notes,
             incomplete_topics: incomplete.collect(),
-damage: plan.archived.iter().flat_map(|archived| &archived.damage).collect(),
-lost_rounds: plan.archived.iter().flat_map(|archived| &archived.lost_rounds).collect(),
+            damage: plan.archived.iter().flat_map(|archived| &archived.damage).collect(),
+            lost_rounds: plan.archived.iter().flat_map(|archived| &archived.lost_rounds).collect(),
         }
     }
 }

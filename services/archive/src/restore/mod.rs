@@ -65,7 +65,8 @@ pub fn run(
     args: RestoreArgs,
 ) -> LocalBoxFuture<'_, Result<Exit, Failure>> {
     Box::pin(async move {
-        let mut run = Run { global, output, args: &args, pins: Pins::default(), is_unfinished: false };
+        let mut run =
+            Run { global, output, args: &args, pins: Pins::default(), is_unfinished: false };
         let ended = tokio::select! {
             biased;
             ended = run.restore() => Ok(ended),

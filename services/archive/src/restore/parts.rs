@@ -102,7 +102,8 @@ impl Pass {
 pub(super) fn passes(logs: &[Log], is_wanted: impl Fn(&Part) -> bool) -> Vec<Pass> {
     let mut queues: Vec<(usize, VecDeque<usize>)> = Vec::new();
     for (index, log) in logs.iter().enumerate() {
-        queues.push((index, (0..log.parts.len()).filter(|at| is_wanted(&log.parts[*at])).collect()));
+        queues
+            .push((index, (0..log.parts.len()).filter(|at| is_wanted(&log.parts[*at])).collect()));
     }
     let mut passes = Vec::new();
     loop {

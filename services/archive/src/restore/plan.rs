@@ -14,9 +14,10 @@ use quorate_proto::{
 use super::{
     RestoreArgs,
     archived::Archived,
- fit, parts::{Kind, Part},
+    fit,
     label::{self, Label},
     names,
+    parts::{Kind, Part},
     survivors::Survivors,
     target::Target,
     topics,
@@ -99,12 +100,12 @@ impl Log {
             offsets: info.start_offset..info.next_offset,
             bytes: info.total_bytes(),
             parts: Vec::new(),
-highest_fork: 0,
+            highest_fork: 0,
             salvaged: false,
             gaps: Vec::new(),
             lacks_rows: info.table.is_some_and(|table| table.incomplete),
             unconfirmed_from: None,
-unconfirmed_trim: None,
+            unconfirmed_trim: None,
             stage: Stage::New,
             info,
         }
@@ -148,7 +149,9 @@ impl Plan {
         target: &Target,
     ) -> Result<Self, Failure> {
         let archive = match &args.from {
-            Some(url) => Some(Archive::open_damaged(args.store.store(url)?).await.map_err(failure)?),
+            Some(url) => {
+                Some(Archive::open_damaged(args.store.store(url)?).await.map_err(failure)?)
+            }
             None => None,
         };
         let id = archive.as_ref().map_or(0, |archive| label::archive(&archive.manifest().id));
@@ -207,13 +210,13 @@ impl Plan {
         }
         let is_repeated = earlier.is_none() && fit::recognize_finished(&mut logs, &target.logs);
         if !is_repeated {
-        topics::check_not_displaced(&logs, &target.logs)?;
-        topics::skip_surviving(&mut logs, &target.logs, &label, &mut notes)?;
-        // The target may have everything but a partition that this round lacks too.
-        names::compare(&mut logs, &target.logs, &label, &mut notes).map_err(|failure| {
-            let advice = gaps.iter().chain(&failure.advice).cloned().collect::<Vec<_>>();
-            failure.advise(advice.join("; "))
-        })?;
+            topics::check_not_displaced(&logs, &target.logs)?;
+            topics::skip_surviving(&mut logs, &target.logs, &label, &mut notes)?;
+            // The target may have everything but a partition that this round lacks too.
+            names::compare(&mut logs, &target.logs, &label, &mut notes).map_err(|failure| {
+                let advice = gaps.iter().chain(&failure.advice).cloned().collect::<Vec<_>>();
+                failure.advise(advice.join("; "))
+            })?;
         }
         fit::note_separations(&logs, target.layout, &mut notes);
         if earlier.is_some() && args.skip_damaged {
@@ -266,7 +269,7 @@ impl Plan {
         Ok(Self {
             label,
             resumed,
- is_repeated,
+            is_repeated,
             resume_retention,
             archived,
             survivors,

@@ -51,9 +51,10 @@ pub(super) async fn at(
     let at_ms = at_ms.unwrap_or(u64::MAX);
     let found = explained(archive, archive.salvage_at(at_ms).await).await?;
     let Some(found) = found else { return Err(uncovered(chains, at_ms)) };
- let point = &found.point;
+    let point = &found.point;
     if let Some(chain) = next_after_pause(chains, at_ms)
- && chain.number > point.header().chain {
+        && chain.number > point.header().chain
+    {
         // Idle rounds are not stored, so a chain seems to end with the last change.
         let next = explained(archive, archive.point(chain.number, 1).await).await?;
         if !point.logs().map(|log| log.fingerprint).eq(next.logs().map(|log| log.fingerprint)) {
@@ -73,7 +74,8 @@ pub(super) async fn numbered(
     let Some(newest) = complete.last() else { return Err(uncovered(chains, u64::MAX)) };
     let chain = chain.unwrap_or(newest.number);
     if !complete.iter().any(|it| it.number == chain && round <= it.last_round) {
-        let ranges = complete.iter().map(|it| format!("from {0}:1 to {0}:{1}", it.number, it.last_round));
+        let ranges =
+            complete.iter().map(|it| format!("from {0}:1 to {0}:{1}", it.number, it.last_round));
         return Err(Failure::refused(format!("the archive has no round {round} in chain {chain}"))
             .advise(format!("--round can be {}", ranges.collect::<Vec<_>>().join(", or "))));
     }
@@ -136,7 +138,7 @@ pub(super) async fn damaged(archive: &Archive, damage: &Damage) -> Failure {
     }
     if let Some(header) = good.as_ref().map(Point::header) {
         let option = option_for(archive, header).await;
- advice += &format!("; the last good round is {}, which {option} restores", header.round);
+        advice += &format!("; the last good round is {}, which {option} restores", header.round);
     }
     Failure::refused(printable(&what)).advise(advice)
 }
@@ -155,6 +157,10 @@ pub(super) async fn missing(
         _ => format!("there was no log {pattern} at {time}"),
     };
     let manifest = archive.manifest();
+    if manifest.excludes(pattern) {
+        return Failure::refused(format!("{none}: the archiver runs with --exclude for it"))
+            .advise("--at or --round can choose a round from before the exclusion");
+    }
     if !pattern.ends_with('*') && !manifest.covers(pattern) {
         let patterns = printable(&manifest.patterns.join(", "));
         return Failure::refused(format!("the archive has only {patterns}, and not {pattern}"));
@@ -168,8 +174,8 @@ pub(super) async fn missing(
     let search = async {
         if let Some(header) = last_seen(archive, chains, point, pattern).await? {
             let time = timestamp(header.completed_ms);
-let word = shell::word(pattern);
-let option = option_for(archive, &header).await;
+            let word = shell::word(pattern);
+            let option = option_for(archive, &header).await;
             return Ok(Failure::refused(format!("{none}: {fate} last seen at {time}"))
                 .advise(format!("restore it with --logs {word} {option}")));
         }
@@ -180,7 +186,10 @@ let option = option_for(archive, &header).await;
             _ => None,
         };
         let advice = match later {
- Some(header) => format!("it was archived later, and last seen at {}", option_for(archive, &header).await),
+            Some(header) => format!(
+                "it was archived later, and last seen at {}",
+                option_for(archive, &header).await
+            ),
             None => "check the name; --dry-run without --logs shows the archive's logs".to_owned(),
         };
         Ok::<_, Error>(Failure::refused(none.as_str()).advise(advice))
@@ -245,7 +254,9 @@ pub(super) async fn whereabouts(
     }
     let logs = format!("--logs {}", shell::word(topic));
     match last_whole(archive, chains, point.clone(), topic).await {
-        Ok(Some(header)) => format!("to restore what it lacks, use {logs} {}", option_for(archive, &header).await),
+        Ok(Some(header)) => {
+            format!("to restore what it lacks, use {logs} {}", option_for(archive, &header).await)
+        }
         Ok(None) => "no round up to this one has all of them".to_owned(),
         Err(error) => format!("other rounds can't be searched: {}", failure(error)),
     }

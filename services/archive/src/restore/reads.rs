@@ -8,7 +8,7 @@ use quorate_kit::output::Output;
 use super::{
     commands,
     plan::{Log, Plan},
-target::Target,
+    target::Target,
 };
 
 /// How long the target may take to show that it reads the archive.

@@ -44,7 +44,11 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
     let cursors = counted(plan.logs.iter().map(|log| log.cursors.len() as u64).sum(), "cursor");
     let logs = summary(plan.logs.len(), plan.records(), plan.bytes());
     facts.push(("restores", format!("{logs} and {cursors}")));
-    let tables = plan.logs.iter().filter(|log| log.info.table.is_some() && !log.is_internal()).map(|log| &log.name);
+    let tables = plan
+        .logs
+        .iter()
+        .filter(|log| log.info.table.is_some() && !log.is_internal())
+        .map(|log| &log.name);
     let tables: Vec<&String> = tables.collect();
     if !tables.is_empty() {
         facts.push(("tables", names::some_of(&tables)));
@@ -175,7 +179,10 @@ fn remarks(log: &Log) -> Cell {
         damage::describe(log),
         log.unconfirmed_trim.as_ref().map(|trim| {
             let last = trim.end - 1;
-            format!("offsets {} to {last} were removed by a trim that may never have been committed", trim.start)
+            format!(
+                "offsets {} to {last} were removed by a trim that may never have been committed",
+                trim.start
+            )
         }),
         (!gaps.is_empty()).then(|| format!("never archived: offsets {}", names::some_of(&gaps))),
         log.lacks_rows.then(|| "may lack rows".to_owned()),
@@ -210,12 +217,16 @@ pub(super) struct Done {
     /// Programs find these in the plan.
     #[serde(skip)]
     incomplete: Vec<String>,
-#[serde(skip)]
-losses: Vec<String>,
+    #[serde(skip)]
+    losses: Vec<String>,
 }
 
 impl Done {
-    pub fn new(plan: &Plan, Copied { records, bytes, seconds }: Copied, archive_read_commands: Vec<String>) -> Self {
+    pub fn new(
+        plan: &Plan,
+        Copied { records, bytes, seconds }: Copied,
+        archive_read_commands: Vec<String>,
+    ) -> Self {
         let retention = |log: &Log| commands::retention(&log.name, log.info.retention.as_ref()?);
         let off = plan.logs.iter().filter(|_| !plan.resume_retention);
         let retention_commands = off.filter_map(retention).collect();

@@ -80,7 +80,14 @@ impl Target {
         let links = links.map(|list| list.links).unwrap_or_default();
         let client = client.with_timeout(global.append_timeout());
         let layout = first.layout();
-        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), layout, logs, links, missing_groups })
+        Ok(Self {
+            client,
+            cluster_id: first.cluster_id.to_vec(),
+            layout,
+            logs,
+            links,
+            missing_groups,
+        })
     }
 
     /// Checks the groups and permissions for the partitions that only their topic's name has selected.

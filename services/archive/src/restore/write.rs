@@ -13,15 +13,18 @@ use quorate_kit::{
     output::{Output, progress::Progress, units},
 };
 use quorate_proto::{
-    copy::v1 as copy, lineage, route::AUDIT_LOG,
+    copy::v1 as copy,
+    lineage,
+    route::AUDIT_LOG,
     v1::{CleanupPolicy, Row, StoredBatch, TableLimits},
 };
 
 use super::{
     CONTINUE, UNFINISHED,
     archived::Archived,
- parts::{self, Kind, Pass}, placeholders,
     packer::Packer,
+    parts::{self, Kind, Pass},
+    placeholders,
     plan::{self, Log, Plan, Stage},
     point::explained,
     survivors::Supplier,
@@ -77,7 +80,14 @@ pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<
         (log.info.name.as_str(), written.max(1))
     });
     let mut writer = Writer {
-        packer, logs, progress, earlier_bytes, copied: Copied::default(), rows: 0, last_ms: last_ms.collect(), has_met_damage: false,
+        packer,
+        logs,
+        progress,
+        earlier_bytes,
+        copied: Copied::default(),
+        rows: 0,
+        last_ms: last_ms.collect(),
+        has_met_damage: false,
     };
     if let Err(failure) = writer.write(plan).await {
         return Err(Stopped { failure, is_damage: writer.has_met_damage });
@@ -119,7 +129,7 @@ impl Writer<'_> {
                 owner: log.owner.clone(),
                 table: table_limits(log),
                 attributes: log.info.attributes.clone(),
-                trimmed_on_request: None,
+                trimmed_on_request: Some(log.trimmed_on_request.min(log.offsets.start)),
             };
             let part =
                 self.packer.reserve(&log.name, begin.encoded_len()).await.map_err(refused)?;
@@ -141,7 +151,12 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn copy_pass(&mut self, archived: &Archived, logs: &[Log], pass: &Pass) -> Result<(), Failure> {
+    async fn copy_pass(
+        &mut self,
+        archived: &Archived,
+        logs: &[Log],
+        pass: &Pass,
+    ) -> Result<(), Failure> {
         let archive = &archived.archive;
         let mut blocks = match (pass.round.map(|round| &archived.points[&round]), pass.kind) {
             (Some(point), Kind::StoredRows) => archive.stored_rows(point, pass.spans()),
@@ -154,9 +169,9 @@ impl Writer<'_> {
             let damaged = block.as_ref().is_err_and(|error| error.damage().is_some());
             match explained(&archived.archive, block).await {
                 Ok(block) => {
- let log = &logs[pass.members[&*block.log].log];
- self.add(&log.info.name, block.rows, block.batches).await?;
-}
+                    let log = &logs[pass.members[&*block.log].log];
+                    self.add(&log.info.name, block.rows, block.batches).await?;
+                }
                 Err(failure) if damaged => return Err(self.stop_at_damage(failure).await),
                 Err(failure) => return Err(unfinished(failure)),
             }
@@ -235,7 +250,7 @@ impl Writer<'_> {
         for batch in batches {
             let end = batch.first_offset + u64::from(batch.count);
             if batch.first_offset > *next_offset {
-self.has_met_damage = true;
+                self.has_met_damage = true;
                 return Err(lacking(log, *next_offset));
             }
             if end > *next_offset {
@@ -256,7 +271,7 @@ self.has_met_damage = true;
 
     async fn finish(&mut self, plan: &Plan) -> Result<(), Failure> {
         if let Some((log, next)) = self.logs.values().find(|(log, next)| *next != log.offsets.end) {
-self.has_met_damage = true;
+            self.has_met_damage = true;
             return Err(lacking(log, *next));
         }
         let logs = || plan.logs.iter().filter(|log| log.stage != Stage::Finished);
@@ -277,10 +292,10 @@ self.has_met_damage = true;
                 next_offset: log.offsets.end,
                 epoch_floor: log.epoch_floor.max(log.info.writer_epoch.unwrap_or(0)),
                 // No writer has the epoch, so nothing is appended to the evidence.
- fenced: log.info.writer_epoch.is_some() || log.info.name == AUDIT_LOG,
+                fenced: log.info.writer_epoch.is_some() || log.info.name == AUDIT_LOG,
                 next_claim: log.next_claim,
                 retention: log.info.retention.filter(|_| plan.resume_retention),
-                lineage: Vec::new(),
+                lineage: lineage::after_fork(log.info.line(), log.offsets.end, log.highest_fork),
             };
             let part = self.packer.reserve(&log.name, finish.encoded_len()).await;
             part.map_err(refused)?.finish = Some(finish);
@@ -320,7 +335,8 @@ fn refused(error: quorate_client::Error) -> Failure {
         ErrorKind::Invalid
             | ErrorKind::LogExists
             | ErrorKind::LogNotFound
-            | ErrorKind::LogRecreated | ErrorKind::ReadOnly
+            | ErrorKind::LogRecreated
+            | ErrorKind::ReadOnly
     );
     let failure = Failure::from(error).at("the target cluster");
     if permanent {

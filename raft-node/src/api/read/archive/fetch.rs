@@ -165,7 +165,10 @@ mod tests {
             runtime::sleep(self.delay).await;
             let batch =
                 wire::StoredBatch { first_offset: offset.0, count: 1, ..Default::default() };
-            Ok(self.offsets.contains(&offset.0).then(|| Batches { batches: vec![batch], original: None }))
+            Ok(self
+                .offsets
+                .contains(&offset.0)
+                .then(|| Batches { batches: vec![batch], original: None }))
         }
 
         async fn first_from(

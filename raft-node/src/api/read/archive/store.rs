@@ -60,7 +60,8 @@ impl StoredArchive {
             let lookup = self.lookup().await?;
             lookup.refresh().await?;
             self.check_own(&lookup).await
-        }.await;
+        }
+        .await;
         if let Err(error) = refreshed {
             self.failed(&error).await;
         }

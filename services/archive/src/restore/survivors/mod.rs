@@ -61,12 +61,17 @@ impl Survivors {
         check_identities(&nodes, target, archived)?;
         let layout = last_layout(newest, &nodes, archived)?;
 
+        let manifest = archived.map(|archived| archived.archive.manifest());
         let covered = |log: &Log| {
-            let mut archived = archived.iter().flat_map(|a| &a.archive.manifest().patterns);
-            archived.any(|pattern| quorate_proto::patterns::selects(pattern, &log.info))
+            manifest.is_some_and(|manifest| {
+                let mut patterns = manifest.patterns.iter();
+                patterns.any(|pattern| quorate_proto::patterns::selects(pattern, &log.info))
+                    && !manifest.excludes(&log.info.name)
+            })
         };
-        let partial =
-            archived.is_some_and(|a| !a.archive.manifest().patterns.iter().any(|p| p == "*"));
+        let partial = manifest.is_some_and(|manifest| {
+            !manifest.excluded.is_empty() || !manifest.patterns.iter().any(|pattern| pattern == "*")
+        });
         let (mut groups, mut salvaged, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         let (mut majority, mut doubtful) = (true, Vec::new());
         for number in 0..layout.groups() {
@@ -86,7 +91,7 @@ impl Survivors {
                 let confirmed = proofs.chain(archive).any(|index| index >= end.log_index);
                 if !confirmed {
                     doubtful.push(number.to_string());
- note_removals(removals, args, &mut logs, notes);
+                    note_removals(removals, args, &mut logs, notes);
                 }
                 for (name, log) in logs {
                     // A replica from before a split also has the logs of the child.
@@ -180,9 +185,14 @@ fn check_identities(
         if nodes[..at].iter().any(|other| other.id == node.id) {
             return Err(Failure::usage(format!("--survivors names node {} twice", node.id)));
         }
-        let manifest = archived.map(|archived| archived.archive.manifest());
-        if manifest.is_some_and(|m| !m.is_of(&node.cluster_id) || m.groups != node.layout.initial())
-        {
+        let cluster: String = node.cluster_id.iter().map(|byte| format!("{byte:02x}")).collect();
+        let is_foreign = |archived: &Archived| {
+            let manifest = archived.archive.manifest();
+            let chain = archived.round.0;
+            manifest.cluster_of(chain) != cluster
+                || manifest.groups_of(chain) != node.layout.initial()
+        };
+        if archived.is_some_and(is_foreign) {
             return Err(Failure::refused("the archive is of another cluster than the survivors"));
         }
         if node.cluster_id == target.cluster_id {
