@@ -1,5 +1,6 @@
 //! Tests of the whole crate, with a model of a cluster and a store that misbehaves on request.
 
+mod ancestors;
 mod buckets;
 mod cluster;
 mod damage;
