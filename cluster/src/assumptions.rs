@@ -38,14 +38,14 @@ pub(crate) struct Assumptions {
 impl Assumptions {
     /// `command` must be built, so that its subcommands have the global options.
     pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Self {
-        // A link's --max-age only raises an alarm.
-        let is_mirror = matches.subcommand_name() == Some("mirror");
+        // A link's --max-age only raises an alarm, and a drill's only fails it.
+        let is_harmless = matches!(matches.subcommand_name(), Some("mirror" | "drill"));
         while let Some((name, below)) = matches.subcommand() {
             command = command.find_subcommand(name).expect("clap has matched it");
             matches = below;
         }
         let mut found = Self::default();
-        let mut is_confirmed = is_mirror;
+        let mut is_confirmed = is_harmless;
         for arg in command.get_arguments() {
             let id = arg.get_id().as_str();
             let long = arg.get_long().unwrap_or_default();

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Tables", &["put", "get", "delete-key", "scan"]),
     ("Workers and locks", &["consume", "cursor", "redrive", "lock"]),
     ("HTTP and Kafka", &["gateway"]),
-    ("Backups and sites", &["archive", "restore", "mirror"]),
+    ("Backups and sites", &["archive", "restore", "mirror", "drill"]),
     ("Run a cluster", &["member", "leaders", "group", "placement", "upgrade", "verify"]),
     ("Security", &["access", "cert"]),
     ("Tools", &["bench", "config", "completions", "manual"]),

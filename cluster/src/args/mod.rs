@@ -9,6 +9,7 @@ mod config;
 mod consume;
 mod cursor;
 mod dev;
+mod drill;
 mod gateway;
 mod group;
 mod help;
@@ -42,6 +43,7 @@ pub use self::{
     consume::{ConsumeArgs, RedriveArgs},
     cursor::{CursorArgs, CursorCommand},
     dev::DevArgs,
+    drill::{DrillArgs, DrillCommand},
     gateway::GatewayArgs,
     group::{GroupArgs, GroupCommand, MoveArgs, SplitArgs},
     leaders::{LeadersArgs, LeadersCommand, PreferArgs, ShowLeadersArgs},
@@ -89,7 +91,7 @@ Exit codes:
   1    refused or failed; the step that failed changed nothing
   2    invalid command line
   3    the outcome is unknown: it may have taken effect; the message says how to find out
-  4    verify found replicas that differ, or an archive is damaged
+  4    replicas or sites differ, an archive is damaged, or a drill failed
   5    append --outbox has staged records that are not delivered yet
   6    get found no row for a key
   75   lock was not free within --wait
@@ -162,6 +164,8 @@ pub enum Command {
     Restore(RestoreArgs),
     /// Keep read-only copies of logs at another site, and fail over to it
     Mirror(MirrorArgs),
+    /// Rehearse a recovery from an archive or at a mirror, without changing production
+    Drill(DrillArgs),
     /// Serve the cluster over HTTP, or to Kafka clients
     Gateway(GatewayArgs),
     /// List, add, remove, replace and drain nodes; choose the leader

@@ -6,6 +6,7 @@ pub mod cert;
 pub mod consume;
 pub mod cursors;
 pub mod dev;
+mod drill;
 pub mod fence;
 mod gateway;
 pub mod group;
@@ -37,7 +38,7 @@ use quorate_kit::{
     target::{self, Target},
 };
 
-use crate::args::{Cli, Command, ConfigCommand, TopicArgs, TopicCommand};
+use crate::args::{Cli, Command, ConfigCommand, DrillArgs, DrillCommand, TopicArgs, TopicCommand};
 
 /// The subcommands that are printed without the options of a cluster.
 const WITHOUT_CLUSTER: [&str; 10] = [
@@ -49,6 +50,7 @@ const WITHOUT_CLUSTER: [&str; 10] = [
     "completions",
     "config",
     "dev",
+    "drill archive",
     "manual",
     "outbox",
 ];
@@ -64,6 +66,9 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
             ConfigCommand::Local(args) => local_config::run(&args, output)?,
         },
         Command::Dev(args) => dev::run(&args, &cli.global, output)?,
+        Command::Drill(DrillArgs { command: DrillCommand::Archive(args) }) => {
+            return drill::archive(&args, output);
+        }
         Command::Cert(args) => return cert::run(&args.command, output),
         Command::Completions { shell } => completions(shell, output)?,
         Command::Manual { dir } => clap_mangen::generate_to(Cli::command(), &dir)
@@ -225,6 +230,9 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
             return quorate_archiver::restore::run(global, output, args).await;
         }
         Command::Mirror(args) => return quorate_mirror::commands::run(&args, global, output).await,
+        Command::Drill(DrillArgs { command: DrillCommand::Link(args) }) => {
+            return quorate_mirror::commands::drill::run(&args, global, output).await;
+        }
         Command::Status(args) => return status::run(&args, global, output).await,
         Command::Verify(args) => return verify::run(&args, global, output).await,
         Command::Leaders(args) => leaders::run(&args, global, output).await?,
@@ -237,6 +245,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Cert(_)
         | Command::Config(_)
         | Command::Dev(_)
+        | Command::Drill(_)
         | Command::Completions { .. }
         | Command::Manual { .. } => {
             unreachable!("run() handles commands that need no node")

@@ -14,6 +14,7 @@ mod cursors;
 mod dead_letters;
 mod dev;
 mod docs;
+mod drill;
 mod endings;
 mod examples;
 mod gateway;

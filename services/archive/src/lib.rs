@@ -6,6 +6,7 @@
 //! | `run` | the archiver, which copies a cluster into an archive |
 //! | `status`, `verify`, `gaps` | the commands that need only the store |
 //! | [`restore`] | copies logs from an archive, or from salvaged nodes, into a cluster |
+//! | [`drill`] | rehearses a restore, and compares its result with the archive |
 //! | `forget` | removes an archiver's holds and report from a cluster |
 //! | `groups` | a cluster's groups, some of which may be unavailable |
 //! | `chains`, `keep` | which chains to write, begin and delete |
@@ -16,6 +17,7 @@
 mod args;
 mod chains;
 mod coverage;
+pub mod drill;
 mod forget;
 mod gaps;
 mod groups;

@@ -16,7 +16,7 @@ pub enum Exit {
     Usage = 2,
     /// The outcome is unknown: it may have taken effect, or may still.
     Unknown = 3,
-    /// `quorate verify` found replicas that differ, or an archive is damaged.
+    /// Replicas or sites differ, an archive is damaged, or a drill failed.
     Differs = 4,
     /// `quorate append --outbox` has staged records, but not delivered all of them.
     Staged = 5,

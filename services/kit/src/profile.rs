@@ -12,7 +12,7 @@ use std::{
 use serde::Deserialize;
 
 pub use self::members::Members;
-use crate::{exit::Failure, options::Global};
+use crate::{exit::Failure, options::Global, sdk, shell};
 
 /// Below the home directory.
 const DEFAULT: &str = ".config/quorate/profile.toml";
@@ -84,6 +84,20 @@ pub async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
     })?;
     let no_endpoints = || Failure::refused(format!("{} has no endpoints", from.display()));
     Ok(members.ok_or_else(no_endpoints)?.complete(&other, false).await)
+}
+
+/// The profile that leads to the cluster of these completed options, as a word for `--from` in a
+/// printed command. If none does, it is a placeholder.
+#[must_use]
+pub fn word_for(global: &Global) -> String {
+    let leads_there = |file: &PathBuf| {
+        let Ok(Some(profile)) = read(file, false) else { return false };
+        let used = global.endpoints();
+        let is_used = |own: &String| used.iter().any(|url| sdk::short(url) == sdk::short(own));
+        profile.endpoints.iter().any(is_used)
+    };
+    let file = global.profile.clone().or_else(default_file).filter(leads_there);
+    file.map_or_else(|| "PROFILE".to_owned(), |file| shell::path(&file))
 }
 
 /// The profile that is used without `--profile`, if it exists.

@@ -36,7 +36,7 @@ pub const NAME: &str = "quorate-dev-cleaner";
 
 /// The application's processes inherit the run's id in this variable. A process group can't identify them,
 /// because they must stay in the terminal's group to read from it.
-pub(super) const RUN_VARIABLE: &str = "QUORATE_DEV_RUN";
+pub const RUN_VARIABLE: &str = "QUORATE_DEV_RUN";
 
 /// How long the application's remaining processes have to exit after each signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ const EXIT_INTERVAL: Duration = Duration::from_millis(20);
 const EMPTY_SEARCHES: u32 = 10;
 
 /// The running cleaner, as `quorate dev` sees it.
-pub(super) struct Cleaner {
+pub(in crate::commands) struct Cleaner {
     process: Child,
     lifeline: OwnedFd,
 }

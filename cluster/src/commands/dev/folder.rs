@@ -61,9 +61,14 @@ pub fn temporary_name(run_id: Uuid) -> String {
 }
 
 impl Folder {
-    /// Names a temporary directory, but does not create it yet.
-    pub fn temporary(run_id: Uuid, nodes: Option<u16>) -> Result<Self, Failure> {
+    /// Names a temporary directory in `parent` or in TMPDIR, but does not create it yet.
+    pub fn temporary(
+        parent: Option<&Path>,
+        run_id: Uuid,
+        nodes: Option<u16>,
+    ) -> Result<Self, Failure> {
         let given = env::var_os("TMPDIR").filter(|dir| !dir.is_empty());
+        let given = parent.map(|dir| dir.as_os_str().to_owned()).or(given);
         let parent = given.map_or_else(|| PathBuf::from("/tmp"), PathBuf::from);
         let parent = resolve(&parent).map_err(|why| unusable(&parent, &why, ANOTHER_TMPDIR))?;
         let path = parent.join(temporary_name(run_id));

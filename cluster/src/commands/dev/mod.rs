@@ -14,9 +14,9 @@
 mod addresses;
 pub(super) mod application;
 pub mod cleaner;
-mod folder;
-mod readiness;
-mod servers;
+pub(super) mod folder;
+pub(super) mod readiness;
+pub(super) mod servers;
 pub(super) mod signals;
 mod summary;
 
@@ -36,7 +36,7 @@ use self::{
 use crate::args::DevArgs;
 
 /// The default limit for each step of the start. It is long, because tests share busy machines.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the cluster until it is stopped, or until the application exits.
 ///
@@ -76,7 +76,7 @@ async fn session(args: &DevArgs, timeout: Duration, output: Output) -> Result<i3
     let programs = servers::Programs::find()?;
     let folder = match &args.dir {
         Some(dir) => Folder::kept(dir, args.nodes)?,
-        None => Folder::temporary(run_id, args.nodes)?,
+        None => Folder::temporary(None, run_id, args.nodes)?,
     };
     let addresses = Addresses::choose(args, folder.cluster.nodes)?;
     let summary = Summary::new(&addresses, &folder);

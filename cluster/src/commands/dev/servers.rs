@@ -17,7 +17,7 @@ use super::{
 };
 
 /// These settings save disk space and memory. None of them weakens a guarantee.
-const SETTINGS: &str = "
+pub const SETTINGS: &str = "
 [log]
 segment_mb = 16
 retain_mb = 32
@@ -44,7 +44,7 @@ const QUOTED_LINES: usize = 3;
 /// The paths of the two programs.
 pub struct Programs {
     pub quorate: PathBuf,
-    node: PathBuf,
+    pub node: PathBuf,
 }
 
 impl Programs {
@@ -70,7 +70,7 @@ struct Server {
 }
 
 /// The servers that have been started. They are killed when this is dropped.
-pub struct Servers<'a> {
+pub(super) struct Servers<'a> {
     programs: &'a Programs,
     folder: &'a Folder,
     addresses: &'a Addresses,

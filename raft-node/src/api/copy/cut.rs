@@ -16,6 +16,7 @@ use quorate_state_machine::{
     limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
     lineage::MAX_ANCESTORS,
     outcome::LogDescription,
+    split::ties::Tie,
     store::ReadView,
     topic,
     types::{GroupId, Incarnation, LogIndex, LogName, Offset},
@@ -331,6 +332,13 @@ impl Cut<'_> {
         let mut all = state.encode_to_vec();
         all.extend(prints.values().flat_map(|print| print.to_le_bytes()));
         state.fingerprint = fingerprint(&all);
+        if !self.known.for_link && !self.with_batches {
+            let is_shown = |tie: &&Tie| {
+                tie.other().is_some_and(|other| tie.cursor().is_some() || self.known.matches(other))
+            };
+            let tied = self.view.stored_ties(&log)?;
+            state.ties = tied.iter().filter(is_shown).map(ties::to_wire).collect();
+        }
         if self.known.for_link && !exported.leases.is_empty() {
             state.lease_clock_ms = self.view.moment().led_ms;
         }

@@ -64,6 +64,13 @@ pub struct RestoreArgs {
     /// Turn the logs' retention on at once; it may trim restored records within seconds
     #[arg(long)]
     pub(super) resume_retention: bool,
+    /// Add the principals and tokens of the archive's newest round, except administrators, runners,
+    /// and whatever this cluster has revoked or changed
+    #[arg(long, requires = "from")]
+    pub(super) principals: bool,
+    /// Write nothing to the archive; its --keep may then delete the chain that is being restored
+    #[arg(long, requires = "from")]
+    pub(super) no_pin: bool,
     /// Use the survivors although they are a majority, or although a group is lost on all of them
     #[arg(long, requires = "survivors")]
     pub(super) force: bool,
@@ -145,7 +152,7 @@ fn parse_round(text: &str) -> Result<RoundNumber, String> {
     })
 }
 
-fn parse_pattern(text: &str) -> Result<String, String> {
+pub(crate) fn parse_pattern(text: &str) -> Result<String, String> {
     // A name selects its topic anyway.
     let text = patterns::topic_in(text).filter(|topic| names::is_valid(topic)).unwrap_or(text);
     let valid = match text.strip_suffix('*') {

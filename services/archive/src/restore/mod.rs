@@ -12,6 +12,7 @@
 //! | `survivors`, `choice` | what salvaged nodes have, and the source of each group |
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
 //! | `topics` | the partitions that are taken, and those that will be missing |
+//! | `principals` | the principals and tokens, if they are asked for |
 //! | `label` | what an unfinished log remembers, so that a restore needs no local state |
 //! | `write`, `packer` | the order of the writes, and their requests |
 //! | `show`, `json`, `commands` | the plan and the result, for people and programs |
@@ -32,6 +33,7 @@ mod pin;
 mod placeholders;
 mod plan;
 mod point;
+mod principals;
 mod reads;
 mod show;
 mod survivors;
@@ -47,8 +49,8 @@ use quorate_kit::{
 };
 
 pub use self::args::RestoreArgs;
-pub(crate) use self::pin::chain_being_restored;
-use self::{pin::Pins, plan::Plan, target::Target};
+pub(crate) use self::{args::parse_pattern, pin::chain_being_restored};
+use self::{pin::Pins, plan::Plan, principals::Principals, target::Target};
 
 const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only";
 const CONTINUE: &str = "run the same command again to continue";
@@ -101,7 +103,11 @@ impl Run<'_> {
         let mut has_met_damage = false;
         loop {
             let target = Target::inspect(global, args).await?;
-            let plan = self.plan(&target, has_met_damage).await?;
+            let mut plan = self.plan(&target, has_met_damage).await?;
+            let principals = match args.principals {
+                true => Some(Principals::plan(&mut plan, &target, output).await?),
+                false => None,
+            };
             if !output.is_json() {
                 output.print(&show::plan(&plan, output.color))?;
             }
@@ -111,7 +117,8 @@ impl Run<'_> {
             if !args.skip_damaged {
                 damage::refuse_losses(&plan).await?;
             }
-            if !args.yes && !plan.is_repeated && (!has_met_damage || args.skip_damaged) {
+            let writes = !plan.is_repeated || args.principals;
+            if !args.yes && writes && (!has_met_damage || args.skip_damaged) {
                 confirm(show::question(&plan)).await?;
             }
             self.is_unfinished = true;
@@ -120,7 +127,7 @@ impl Run<'_> {
                 never = self.pins.keep_renewing(output) => match never {},
             };
             match written {
-                Ok(copied) => return self.conclude(&plan, &target, copied).await,
+                Ok(copied) => return self.conclude(&plan, &target, copied, principals).await,
                 Err(stopped) if stopped.is_damage && !has_met_damage => {
                     output.note(&format!("warning: {}; checking the rest", stopped.failure.what));
                     has_met_damage = true;
@@ -151,7 +158,7 @@ impl Run<'_> {
     }
 
     async fn pin(&mut self, plan: &mut Plan) -> Result<(), Failure> {
-        if self.args.dry_run { Ok(()) } else { self.pins.cover(plan).await }
+        if self.args.dry_run || self.args.no_pin { Ok(()) } else { self.pins.cover(plan).await }
     }
 
     async fn conclude(
@@ -159,10 +166,14 @@ impl Run<'_> {
         plan: &Plan,
         target: &Target,
         copied: write::Copied,
+        principals: Option<Principals>,
     ) -> Result<(), Failure> {
         self.is_unfinished = false;
         let read_commands = reads::resume(plan, target, self.output).await;
-        let done = show::Done::new(plan, copied, read_commands);
+        let mut done = show::Done::new(plan, copied, read_commands);
+        if let Some(principals) = principals {
+            done.principals = Some(principals.write().await?);
+        }
         self.output.answer(&json::document(plan, Some(&done)), || done.text())
     }
 }

@@ -209,6 +209,8 @@ pub(super) struct Done {
     seconds: f64,
     retention_commands: Vec<String>,
     access_commands: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub principals: Option<quorate_kit::access::Copied>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     archive_read_commands: Vec<String>,
     /// An earlier restore had finished all logs.
@@ -245,6 +247,7 @@ impl Done {
             seconds,
             retention_commands,
             access_commands,
+            principals: None,
             incomplete,
         }
     }
@@ -263,6 +266,9 @@ impl Done {
                     records, stay. For a new copy, use another --prefix.\n"
                 .to_owned();
         }
+        text.extend(
+            self.principals.iter().map(|copied| format!("\nPrincipals:\n{}", copied.text())),
+        );
         for (heading, commands) in [
             ("The archive is damaged, so this could not be restored:", &self.losses),
             (
@@ -280,8 +286,8 @@ impl Done {
                 &self.retention_commands,
             ),
             (
-                "Principals and tokens are not restored. To add the principals of the restored \
-                 point, including any that were revoked later:",
+                "Principals and tokens are not restored without --principals. To add the principals \
+                 of the restored point, including any that were revoked later:",
                 &self.access_commands,
             ),
         ] {

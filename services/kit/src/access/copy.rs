@@ -150,6 +150,16 @@ impl Copied {
         }
     }
 
+    /// The names, as a part of a sentence.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let changes =
+            self.plan.changes.iter().map(|it| format!("{} is {}", it.principal, it.change));
+        let withheld = self.plan.withheld.iter().map(|it| format!("{}: {}", it.principal, it.why));
+        let text = crate::findings::some_of(withheld.chain(changes));
+        if text.is_empty() { "there is nothing to add".to_owned() } else { text }
+    }
+
     /// For people.
     #[must_use]
     pub fn text(&self) -> String {

@@ -44,6 +44,8 @@ pub(super) enum Command {
         /// The link's name [default: all links]
         name: Option<String>,
     },
+    /// Compare the records, rows, cursors and settings of both sites
+    Verify(super::verify::VerifyArgs),
     /// Change a link's limits
     Set(SetArgs),
     /// Add logs to a link, or the other partitions of the topics that it copies only in part
@@ -86,6 +88,9 @@ pub(super) struct SwitchArgs {
     /// Don't extend the link to whole topics first; partitions outside it stay where they are
     #[arg(long)]
     pub allow_partial_topics: bool,
+    /// Don't check first that applications can work at this site, as quorate drill link does
+    #[arg(long)]
+    pub skip_checks: bool,
 }
 
 #[derive(Clone, Debug, Args)]

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::{
     args::{PromoteArgs, RejoinArgs},
+    checks,
     lost::{self, Keep, Saver},
     sites::Sites,
     time, topics,
@@ -56,17 +57,23 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
             "incomplete": is_incomplete(l),
         })
     };
-    let document = json!({
+    let mut document = json!({
         "name": name, "promoted": force, "term": term, "age_ms": link.age_ms,
         "max_loss_ms": link.limits.max_loss_ms, "logs": Value::from_iter(logs.iter().map(end)),
         "incomplete_topics": topics::incomplete_document(&Incomplete::among(logs)),
     });
+    let report = checks::before_promotion(&client, name, force, output).await;
+    let mut findings = report.findings_text(output.color);
+    if !findings.is_empty() {
+        document["findings"] = json!(report.findings);
+        findings.insert(0, '\n');
+    }
     let name = shell::word(name);
     let loss = link.limits.max_loss_ms;
     let bound = (loss > 0).then(|| format!("--max-loss ({}) was switched off.\n", time(loss)));
     output.answer(&document, || match force {
         false => format!(
-            "\nNothing was changed. If the source is lost, add --force to accept the loss.\n\
+            "{findings}\nNothing was changed. If the source is lost, add --force to accept the loss.\n\
              If it still works, {alternatives}.\n"
         ),
         true => format!(

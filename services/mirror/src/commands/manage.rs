@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::{
     args::{CreateArgs, LinkArgs, SetArgs, SwitchArgs},
+    checks,
     sites::Sites,
     time, topics,
 };
@@ -77,7 +78,7 @@ pub async fn set(args: &SetArgs, global: &Global, output: Output) -> Result<(), 
 }
 
 pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let SwitchArgs { link: args, allow_partial_topics } = args;
+    let SwitchArgs { link: args, allow_partial_topics, skip_checks } = args;
     let sites = Sites::open(&args.name, &args.from, global).await?;
     let not_begun = |error| match error {
         Error::Client(_) => {
@@ -88,6 +89,10 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
     let (here, other) = sites.mirror.sites(true).await.map_err(not_begun)?;
     // An interrupted switch has stopped the writers, so nothing may keep it from finishing.
     let is_beginning = other.feeds(&here) && !other.rows.iter().any(is_copy);
+    let mut findings = Vec::new();
+    if is_beginning && !skip_checks {
+        findings = checks::before_switch(&sites, [&here, &other], global, output).await?.findings;
+    }
     if is_beginning && !allow_partial_topics {
         sites.mirror.extend().await.map_err(|error| match error {
             Error::State(_) => Failure::from(error)
@@ -122,9 +127,12 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
         None => format!("This site is already the source of {name}, in term {term}.\n"),
         Some(paused) => format!("{state}\nNothing was lost, and writes paused for {paused}.\n"),
     };
-    let document = json!({
+    let mut document = json!({
         "name": name, "term": term, "paused_ms": paused_ms,
         "incomplete_topics": topics::incomplete_document(&incomplete),
     });
+    if !findings.is_empty() {
+        document["findings"] = json!(findings);
+    }
     output.answer(&document, || text)
 }

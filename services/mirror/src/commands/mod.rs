@@ -1,14 +1,19 @@
 //! `quorate mirror`: the library's operations as commands. `sites` connects to the clusters, and `lost` writes files.
+//! `checks` and `verify` examine a link, from the `inventory` of each site.
 
 mod args;
+mod checks;
 mod delete;
+pub mod drill;
 mod failover;
+mod inventory;
 mod lost;
 mod manage;
 mod serve;
 mod sites;
 mod status;
 mod topics;
+mod verify;
 
 use futures::future::LocalBoxFuture;
 use quorate_kit::{
@@ -40,6 +45,7 @@ pub fn run<'a>(
             Command::Rejoin(args) => failover::rejoin(args, global, output).await?,
             Command::Delete(args) => delete::run(args, global, output).await?,
             Command::Status { name } => return status::run(name.as_deref(), global, output).await,
+            Command::Verify(args) => return verify::run(args, global, output).await,
             Command::Promote(args) => return failover::promote(args, global, output).await,
         }
         Ok(Exit::Ok)

@@ -1,0 +1,66 @@
+//! `quorate drill archive`.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+
+use quorate_local::Process;
+
+use super::{answer, append, finding, run};
+use crate::cluster::Cluster;
+
+fn is_empty(dir: &Path) -> bool {
+    fs::read_dir(dir).expect("a folder").next().is_none()
+}
+
+#[test]
+fn a_drill_restores_verifies_and_leaves_nothing_behind() {
+    let cluster = Cluster::of(1);
+    append(&cluster, "orders", "1\n2\n3\n");
+    let archive = cluster.path("archive").display().to_string();
+    run(
+        &cluster,
+        &format!(
+            "cursor move orders billing --to 2
+             topic create clicks --partitions 2
+             log create prices --table
+             put prices tea 1
+             put prices milk 2
+             log trim prices --before 2
+             put prices tea 3
+             archive run --once --to {archive}
+             log delete orders --yes"
+        ),
+    );
+    let temp = cluster.path("temp");
+    fs::create_dir(&temp).expect("a folder");
+    let drill = ["drill", "archive", &archive, "--temp-dir", temp.to_str().expect("UTF-8")];
+    let passed = answer(&cluster, &[&drill[..], &["--strict", "--max-age", "1h"]].concat(), 0);
+    assert_eq!([&passed["logs"], &passed["records"]], [4, 4], "{passed}");
+    assert!(passed["recovery_point_ms"].is_u64() && passed["restore_ms"].is_u64(), "{passed}");
+    // The environment names this cluster, and nothing was restored into it.
+    cluster.fails(&["log", "describe", "orders"], 1);
+
+    let limits = ["--max-age", "1ms", "--max-time", "1ms"];
+    let failed = answer(&cluster, &[&drill[..], &limits].concat(), 4);
+    finding(&failed, "age", "--max-age");
+    finding(&failed, "time", "--max-time");
+
+    cluster.paste_ok(&format!("find '{archive}' -type f -path '*/data/*' -delete"));
+    assert_eq!(answer(&cluster, &drill, 4)["findings"][0]["check"], "restore");
+    assert!(is_empty(&temp));
+
+    // With a node that never gets ready, the signal comes while the drill runs.
+    let node = cluster.path("slow-node");
+    cluster
+        .paste_ok(&format!("printf '#!/bin/sh\\nexec sleep 100\\n' >{node:?}; chmod +x {node:?}"));
+    for signal in [libc::SIGINT, libc::SIGKILL] {
+        let mut command = cluster.command(&drill);
+        command.env("QUORATE_NODE_BIN", &node);
+        let mut process = Process::new(cluster.path("drill.log"));
+        process.start(command).expect("quorate starts");
+        cluster.wait("the temporary folder", |_| !is_empty(&temp));
+        let folder = fs::read_dir(&temp).expect("a folder").flatten().next().expect("an entry");
+        assert_eq!(folder.metadata().expect("it exists").permissions().mode() & 0o777, 0o700);
+        process.signal(signal).expect("it runs");
+        cluster.wait("the cleanup", |_| is_empty(&temp) && !process.is_running());
+    }
+}

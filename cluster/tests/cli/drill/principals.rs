@@ -1,0 +1,93 @@
+//! Principals and tokens move to another cluster on request, and no revocation is undone.
+
+use quorate_client::{ChangeAccessRequest, Client, ErrorKind};
+use quorate_proto::admin::v1::AccessOrigin;
+
+use super::{Token, answer, append, finding, paste_fix, run, secured};
+use crate::{access::with_token, cluster::text, sites::block_on};
+
+#[test]
+fn a_copy_carries_tokens_and_revocations_and_revives_nothing() {
+    let [eu, us] = ['a', 'b'].map(secured);
+    run(&eu, "access add shop --allow read:* --stored-bytes 1GiB\naccess add boss --allow admin");
+    let [first, second, third, boss] =
+        ["shop", "shop", "shop", "boss"].map(|p| Token::issue(&eu, p));
+    let copy = ["access", "copy", "--from", &eu.profile];
+    us.ok(&[&copy[..], &["--dry-run"]].concat());
+    assert!(!first.works_at(&us));
+    assert_eq!(answer(&us, &copy, 0)["changes"][0]["change"], "added");
+    assert!(first.works_at(&us) && !boss.works_at(&us));
+    assert!(us.ok(&["read", "_quorate/audit"]).contains("\"cluster_id\":\"ac5d9f0e"));
+
+    run(&eu, &format!("access revoke shop --token {}\naccess add shop --stored-bytes 0", first.id));
+    us.ok(&["access", "revoke", "shop", "--token", &second.id]);
+    assert!(answer(&us, &copy, 4)["withheld"].to_string().contains(&second.id));
+    assert_eq!([&first, &second, &third].map(|token| token.works_at(&us)), [false, false, true]);
+    assert!(us.json(&["access", "show", "shop"])["stored_bytes"].is_null());
+
+    us.ok(&["access", "revoke", "shop"]);
+    assert_eq!(answer(&us, &copy, 4)["withheld"][0]["why"], "it was revoked here");
+    assert!(!third.works_at(&us));
+    eu.ok(&["access", "copy", "--from", &us.profile]);
+    assert!(!third.works_at(&eu) && boss.works_at(&eu));
+
+    // A principal that may only grant can neither copy, nor pass its own change off as a copy.
+    run(&us, "access add clerk --allow access");
+    let clerk = Token::issue(&us, "clerk");
+    assert!(text(&with_token(&us, &clerk.file, &copy).stderr).contains("no administrator"));
+    let refused = block_on(async {
+        let client = Client::builder().endpoints([us.address(1)]).ca_file(us.path("certs/ca.pem"));
+        let client = client.token_file(&clerk.file).build().expect("valid options");
+        let request = ChangeAccessRequest {
+            remove: vec!["shop".to_owned()],
+            origin: Some(AccessOrigin { cluster_id: vec![7; 16].into(), ..Default::default() }),
+            ..Default::default()
+        };
+        client.admin(&client.endpoints()[0]).change_access(request).await
+    });
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::NotAllowed);
+}
+
+#[test]
+fn a_switch_is_refused_until_an_application_may_write_at_the_mirror() {
+    let [eu, us] = ['a', 'b'].map(secured);
+    append(&eu, "orders", "1\n");
+    run(&eu, "access add shop --allow read,append:orders");
+    let old = Token::issue(&eu, "shop");
+    let _runner = us.mirror("dr", &eu, "orders");
+    let switch = ["mirror", "switch", "dr", "--from", &eu.profile];
+    assert!(us.fails(&switch, 1).contains("no application may append"));
+    append(&eu, "orders", "2\n");
+    finding(&answer(&us, &["mirror", "promote", "dr"], 1), "principals", "only administrators");
+    let drill = ["drill", "link", "dr", "--from", &eu.profile];
+    paste_fix(&eu, finding(&answer(&us, &drill, 4), "principals", "shop may"));
+    answer(&us, &drill, 0);
+
+    let new = Token::issue(&eu, "shop");
+    eu.ok(&["access", "revoke", "shop", "--token", &old.id]);
+    run(&eu, "access add runner --allow replicate:orders\naccess token runner --valid 1d");
+    let found = answer(&us, &drill, 4);
+    finding(&found, "principals", &new.id);
+    finding(&found, "principals", "the last token of the runner");
+    paste_fix(&eu, finding(&found, "principals", "revoked only at the source"));
+    us.ok(&switch);
+    assert!(new.works_at(&us) && !old.works_at(&us));
+}
+
+#[test]
+fn a_restore_adds_the_archives_latest_principals_only_on_request() {
+    let [old, new] = ['a', 'b'].map(secured);
+    append(&old, "orders", "1\n");
+    run(&old, "access add shop --allow read:*");
+    let [kept, leaked] = ["shop"; 2].map(|name| Token::issue(&old, name));
+    let archive = old.path("archive").display().to_string();
+    let backup = format!("archive run --once --tokens --to {archive}");
+    run(&old, &format!("{backup}\naccess revoke shop --token {}\n{backup}", leaked.id));
+    let restore = format!("restore --archive {archive} --yes --logs orders");
+    run(&new, &format!("{restore} --prefix plain/\n{restore} --principals --dry-run"));
+    assert!(!kept.works_at(&new));
+    run(&new, &format!("{restore} --principals --round 1"));
+    assert!(kept.works_at(&new) && !leaked.works_at(&new));
+    run(&new, &format!("access revoke shop\n{restore} --principals --prefix again/"));
+    assert!(!kept.works_at(&new));
+}

@@ -1,0 +1,191 @@
+//! The check that the source's applications may work at the mirror, with the tokens that they have.
+
+use futures::{FutureExt, future::select_ok};
+use quorate_client::{GetAccessResponse, Principal};
+use quorate_kit::{
+    access::{Access, Plan, Selection, has_action, is_operator, may},
+    exit::Failure,
+    findings::{Report, some_of},
+    output::units,
+    shell,
+};
+use quorate_proto::patterns;
+
+use super::{Checks, Side, if_allowed};
+use crate::{Result, site::Site};
+
+/// A Kafka gateway needs this log at whichever site writes.
+const BROKERS_LOG: &str = "_kafka/brokers";
+
+/// A runner's token is reported this long before it expires.
+const EXPIRY_WARNING_MS: u64 = 14 * 24 * 3_600_000;
+
+const LOG_ACTIONS: [&str; 7] = ["read", "append", "fence", "trim", "create", "delete", "configure"];
+
+/// The first answer of any node. `None` if the caller may not see the principals.
+pub async fn read(site: &Site) -> Result<Option<GetAccessResponse>> {
+    let client = &site.client;
+    let nodes: Vec<_> = client.endpoints().iter().map(|node| client.admin(node)).collect();
+    let calls = nodes.iter().map(|node| {
+        node.access(None).map(|answer| if_allowed(answer.map_err(Into::into))).boxed_local()
+    });
+    let (table, _) = select_ok(calls).await?;
+    Ok(table)
+}
+
+fn is_closed(table: &GetAccessResponse) -> bool {
+    table.enforced || !table.administrators.is_empty()
+}
+
+/// An action that a principal may do on a log of the link.
+struct Need<'a> {
+    action: &'a str,
+    log: &'a str,
+}
+
+fn needs<'a>(principal: &'a Principal, source: &'a Side<'_>) -> Vec<Need<'a>> {
+    let mut needs = Vec::new();
+    for rule in &principal.rules {
+        let stem = rule.logs.trim_end_matches("/#").trim_end_matches('*');
+        let names = source.logs.range(stem.to_owned()..).map(|(name, _)| name.as_str());
+        let names = names.take_while(|name| name.starts_with(stem));
+        let of_gateway = stem.starts_with("_kafka/").then_some(BROKERS_LOG);
+        for log in names.chain(of_gateway).filter(|name| patterns::matches(&rule.logs, name)) {
+            let actions = rule.actions.iter().map(String::as_str);
+            needs.extend(
+                actions.filter(|a| LOG_ACTIONS.contains(a)).map(|action| Need { action, log }),
+            );
+        }
+    }
+    needs
+}
+
+/// Whether a principal that is no administrator may append to any of these logs.
+fn has_writer(table: &GetAccessResponse, side: &Side<'_>) -> bool {
+    let mut applications = table.principals.iter().filter(|p| !has_action(p, "admin"));
+    applications.any(|principal| side.logs.keys().any(|log| may(principal, "append", log)))
+}
+
+fn find<'a>(table: &'a GetAccessResponse, name: &str) -> Option<&'a Principal> {
+    table.principals.iter().find(|principal| principal.name == name)
+}
+
+impl Checks<'_> {
+    pub(super) async fn principals(&self, report: &mut Report) -> Result<()> {
+        report.begin("principals");
+        let mirror = &self.mirror;
+        let Some(ours) = &mirror.principals else {
+            return self.unchecked(report, mirror, "access").await;
+        };
+        for side in self.source.iter().chain([mirror]) {
+            expiring_runners(report, side);
+        }
+        let source = self.source.as_ref().filter(|s| s.principals.as_ref().is_none_or(is_closed));
+        let Some(source) = source else {
+            if is_closed(ours) && !has_writer(ours, self.original()) {
+                let rule = format!("read,append:{}", mirror.link.patterns[0]);
+                let add = mirror.command(format!("access add app --allow {}", shell::word(&rule)));
+                report.warn("only administrators may append at the mirror").fix(add);
+            }
+            return Ok(());
+        };
+        if !is_closed(ours) {
+            let what = "the source checks permissions, but the mirror is open to everybody";
+            report.warn(what).fix(mirror.command("access list"));
+            return Ok(());
+        }
+        let Some(theirs) = &source.principals else {
+            return self.unchecked(report, source, "access").await;
+        };
+        let plan = self.revocations(report, source).await;
+        let mut is_writer_refused = false;
+        for principal in theirs.principals.iter().filter(|p| !has_action(p, "admin")) {
+            let needs = needs(principal, source);
+            let lacks = |by: Option<&Principal>| {
+                needs.iter().find(|need| !by.is_some_and(|by| may(by, need.action, need.log)))
+            };
+            let name = &principal.name;
+            let namesake = find(ours, name);
+            let overwrite = plan.needs_overwrite(name).then(|| format!(" --overwrite {name}"));
+            let copy = format!("access copy --principal {name}{}", overwrite.unwrap_or_default());
+            if let Some(Need { action, log }) = lacks(namesake) {
+                is_writer_refused |= needs.iter().any(|need| need.action == "append");
+                let mut what =
+                    format!("{name} may {action} {log} at the source, but not at the mirror");
+                if plan.needs_overwrite(name) {
+                    what += ", where it was revoked or changed. If that was not intended:";
+                }
+                // The sites may have different names for one application.
+                let has_substitute = ours.principals.iter().any(|other| {
+                    !is_operator(other)
+                        && lacks(Some(other)).is_none()
+                        && find(theirs, &other.name).is_none()
+                });
+                let finding =
+                    if has_substitute { report.warn(what) } else { self.harm(report, what) };
+                finding.fix(self.with_source(copy));
+            } else if let Some(namesake) =
+                namesake.filter(|_| !needs.is_empty() && !is_operator(principal))
+            {
+                self.tokens(report, [principal, namesake], &copy);
+            }
+        }
+        if is_writer_refused && has_writer(theirs, source) && !has_writer(ours, source) {
+            let what = "no application may append at the mirror: it lacks their principals";
+            report.fail(what).fix(self.with_source("access copy"));
+        }
+        Ok(())
+    }
+
+    fn tokens(&self, report: &mut Report, [theirs, ours]: [&Principal; 2], copy: &str) {
+        let valid = |of: &Principal| -> Vec<_> {
+            let tokens = of.tokens.iter().filter(|token| token.expires_ms > units::now_ms());
+            tokens.map(quorate_kit::access::token_id).collect()
+        };
+        let known = valid(ours);
+        let unknown = some_of(valid(theirs).into_iter().filter(|id| !known.contains(id)));
+        if !unknown.is_empty() {
+            let what = format!("the mirror doesn't accept token {unknown} of {}", theirs.name);
+            // The application may have a token for each site.
+            let finding =
+                if known.is_empty() { self.harm(report, what) } else { report.warn(what) };
+            finding.fix(self.with_source(copy));
+        }
+    }
+
+    /// Reports what the mirror accepts although the source has revoked it. Returns what a copy would do.
+    async fn revocations(&self, report: &mut Report, source: &Side<'_>) -> Plan {
+        let plan = async {
+            let theirs = Access::of(&source.site.client, self.output).snapshot().await?;
+            let ours = Access::of(&self.mirror.site.client, self.output).snapshot().await?;
+            Ok::<_, Failure>(Plan::make(&theirs, &ours, &Selection::default(), units::now_ms()))
+        };
+        let plan = plan.await.unwrap_or_else(|failure| {
+            let what = format!("revocations were not compared: {failure}");
+            report.warn(what).fix(self.with_source("access copy --dry-run"));
+            Plan::default()
+        });
+        for name in plan.revoked() {
+            let what = format!("{name} or one of its tokens is revoked only at the source");
+            self.harm(report, what)
+                .fix(self.with_source(format!("access copy --principal {name}")));
+        }
+        plan
+    }
+}
+
+fn expiring_runners(report: &mut Report, side: &Side<'_>) {
+    let principals = side.principals.iter().flat_map(|table| &table.principals);
+    for runner in principals.filter(|principal| has_action(principal, "replicate")) {
+        let last_ms = runner.tokens.iter().map(|token| token.expires_ms).max();
+        if let Some(ms) = last_ms.filter(|ms| *ms < units::now_ms() + EXPIRY_WARNING_MS) {
+            let name = &runner.name;
+            let what = format!(
+                "the last token of the runner {name} at {} is valid until {}. Put a new one into its file:",
+                side.site.address(),
+                units::timestamp(ms)
+            );
+            report.warn(what).fix(side.command(format!("access token {name}")));
+        }
+    }
+}
