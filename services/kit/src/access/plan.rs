@@ -17,6 +17,7 @@ const MAX_TOKENS: usize = 8;
 /// than this, even if the two clusters' clocks differ by weeks.
 const RECENT_MS: u64 = 60 * 24 * 3_600_000;
 
+const REVOKED_THERE: &str = "it was revoked at the source, but created or changed here";
 const TRIMMED: &str = "may have been revoked here, in the trimmed part of the audit log";
 
 /// Which principals to copy.
@@ -98,6 +99,11 @@ impl Plan {
     /// The principals that are removed, or lose a token.
     pub fn revoked(&self) -> impl Iterator<Item = &str> {
         self.changes.iter().filter(|step| step.revokes()).map(|step| step.principal.as_str())
+    }
+
+    /// The principals that the source has revoked, and that the target would keep as its own.
+    pub fn outlived(&self) -> impl Iterator<Item = &str> {
+        self.withheld.iter().filter(|it| it.why == REVOKED_THERE).map(|it| it.principal.as_str())
     }
 
     /// Whether the principal is copied only if it is in [`Selection::overwrite`].
@@ -192,7 +198,7 @@ impl Case<'_> {
             _ if self.follows() => return None,
             (Some(theirs), Some(ours)) if is_alike(theirs, ours) => return None,
             (Some(_), Some(_)) => "it was given other rules or limits here",
-            (None, _) => "it was revoked at the source, but created or changed here",
+            (None, _) => REVOKED_THERE,
             _ if self.target.history.principals.contains_key(self.name) => "it was revoked here",
             _ => {
                 let past = self.source.history.principals.get(self.name);

@@ -59,6 +59,7 @@ pub(super) enum Command {
     /// Make this site the source, without loss
     #[command(after_help = "Example:\n  \
         quorate mirror switch dr --from eu.toml\n\n\
+        Makes the checks of quorate drill link, and refuses if applications could not work here. \
         Catches up, makes the other site read-only, copies the rest, and then opens this site for \
         writers. A running mirror reverses its direction. If the command is interrupted, the logs \
         may have no writing site until you repeat it. They never have two.")]

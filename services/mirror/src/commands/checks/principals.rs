@@ -165,6 +165,11 @@ impl Checks<'_> {
             report.warn(what).fix(self.with_source("access copy --dry-run"));
             Plan::default()
         });
+        for name in plan.outlived() {
+            let what =
+                format!("{name} is revoked at the source, but the mirror has its own {name}");
+            report.warn(what).fix(self.mirror.command(format!("access revoke {name}")));
+        }
         for name in plan.revoked() {
             let what = format!("{name} or one of its tokens is revoked only at the source");
             self.harm(report, what)
