@@ -400,6 +400,15 @@ groups:
             New records have no copy at the other site. That site or the runner is down, or the runner can't reach
             every node here. See docs/sites.md#failures.
 
+      - alert: QuorateLinkDiverged
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="link_diverged"}[1m])) == 1
+        labels: {severity: page}
+        annotations:
+          summary: A mirror has stopped, because its source went back in time
+          description: >-
+            The mirror may have acknowledged records that the source has lost. `quorate mirror status` shows how
+            to continue with either history. See docs/lineage.md#a-source-that-went-back-in-time.
+
       - alert: QuorateLinkSkippedRecords
         expr: max by (cluster) (max_over_time(quorate_alarm{name="link_skipped"}[1m])) == 1
         labels: {severity: warn}

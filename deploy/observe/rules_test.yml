@@ -449,6 +449,17 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateArchiveForgotten",alertstate="firing",cluster="one",severity="warn"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 6m}
 
+  - name: a link whose source went back in time, until a history is chosen
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="link_diverged"}', values: '1x10 0x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateLinkDiverged",alertstate="firing",cluster="one",severity="page"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 6m}
+
   - name: a link that copies a part of a topic, until it is extended
     interval: 15s
     input_series:

@@ -217,6 +217,11 @@ impl Cluster {
         self.dir.path().join(name)
     }
 
+    /// Where a node keeps its data.
+    pub fn data_of(&self, node: usize) -> PathBuf {
+        self.machine(node).data_dir.clone()
+    }
+
     /// A node's address for clients.
     pub fn address(&self, node: usize) -> String {
         self.machine(node).node.client.clone()

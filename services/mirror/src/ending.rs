@@ -9,6 +9,7 @@ use quorate_client::{
 
 use crate::{
     Error, Mirror, Result, Timing,
+    agreement::{Comparison, fork_between},
     loss::forks,
     packer::Packer,
     run::{Writer, start_run},
@@ -47,6 +48,8 @@ pub struct Deleted {
     pub copies_at: Vec<String>,
     /// A site had been promoted by force, and the other one had not rejoined.
     pub diverged: bool,
+    /// The link comes back if the old source does.
+    pub retired: bool,
 }
 
 impl Mirror {
@@ -78,6 +81,10 @@ impl Mirror {
 
     /// Fails unless the source has the records of `logs`, or a rejoin has dealt with them.
     async fn check_redundant(&self, source: &Site, copy: &Site, logs: &[LogInfo]) -> Result<()> {
+        if copy.has_diverged() {
+            let names = logs.iter().filter(|log| has_data(log)).map(|log| &log.name);
+            refuse_only_copies(copy, names, "the source has gone back in time")?;
+        }
         let is_linked = [source, copy].iter().all(|site| site.rows.len() == site.groups as usize);
         let loss = if is_linked { self.loss().await? } else { None };
         if let Some(loss) = &loss {
@@ -90,7 +97,20 @@ impl Mirror {
             is_linked && source.feeds(copy) && copy.rows.iter().all(|row| row.run == 0);
         let forks = if loss.is_some() || awaits_runner { forks(source).await? } else { Vec::new() };
         let forks: BTreeMap<_, _> = forks.iter().map(|fork| (&fork.log, fork)).collect();
-        let originals = source.list_matching(&copy.rows[0].patterns).await?.logs;
+        let new_logs = source.list_matching(&copy.rows[0].patterns).await?.logs;
+        // No runner may have seen yet that the source has other records at the same offsets.
+        let mut same: Vec<_> =
+            logs.iter().filter_map(|log| fork_between(log, new_logs.get(&log.name)?)).collect();
+        same.retain(|fork| fork.incarnation == fork.promoted_incarnation);
+        let old_logs = logs.iter().map(|log| (log.name.clone(), log.clone())).collect();
+        let sites = Comparison { old: copy, new: source, old_logs, new_logs };
+        let differing = sites.lower(&mut same, |_| false).await?;
+        refuse_only_copies(
+            copy,
+            differing.iter().map(|fork| &fork.log),
+            "the source has lost them",
+        )?;
+        let originals = sites.new_logs;
         let is_redundant = |log: &LogInfo| match (originals.get(&log.name), forks.get(&log.name)) {
             (Some(original), _) if original.incarnation == log.incarnation => {
                 has_records_of(original, log, log.next_offset)
@@ -127,6 +147,7 @@ pub async fn delete(site: &Client, name: &str, copies: Copies) -> Result<Deleted
         let names = logs.iter().filter(|log| has_data(log)).map(|log| &log.name);
         refuse_only_copies(&site, names, "without --from, the source can't be checked")?;
     }
+    deleted.retired = crate::retired::retire(&site).await?;
     remove(&site, copies, &mut deleted).await?;
     Ok(deleted)
 }

@@ -45,6 +45,12 @@ pub enum Error {
     /// A switch can't copy a group of the source.
     #[error("the source can't be copied: {0}")]
     Stuck(String),
+    /// The source of this link has gone back in time.
+    #[error(
+        "link {0:?} has stopped, because its source has gone back in time. The copies are unchanged; \
+         `quorate mirror status` at their site shows how to continue"
+    )]
+    Diverged(String),
     /// The sink of a rejoin failed.
     #[error("the lost records could not be saved, so the old site keeps them: {0}")]
     Save(std::io::Error),

@@ -19,6 +19,8 @@ pub enum Event {
     Problem(String),
     /// The old source refuses writes.
     Sealed { term: u64 },
+    /// The old source has returned after the promoted site deleted the link, which exists again.
+    Revived,
     /// What a forced promotion has lost. A runner reports it once.
     Lost(Loss),
     /// The link was extended to all partitions of these topics.
@@ -39,6 +41,9 @@ impl fmt::Display for Event {
             Self::CaughtUp => write!(f, "caught up"),
             Self::Problem(problem) => write!(f, "{problem}; trying again"),
             Self::Sealed { term } => write!(f, "the old source is sealed with term {term}"),
+            Self::Revived => {
+                write!(f, "the old source is back, so the promoted site has the link again")
+            }
             Self::Extended { topics } => write!(
                 f,
                 "extended the link to all partitions of {}; its runners need `replicate` on them",

@@ -7,7 +7,7 @@ use std::{
 
 use quorate_client::{
     Client, LogInfo,
-    copy::{Change, LinkNotice, LinkRole, LinkStatus, OpenLink},
+    copy::{Change, LinkNotice, LinkRole, LinkStatus, LogProbe, OpenLink},
 };
 use tokio::time::{Instant, sleep};
 
@@ -186,6 +186,23 @@ fn check_promotable(site: &Site) -> Result<()> {
     Ok(())
 }
 
+/// Refuses to promote the end of a chain: only a link's own source can be fenced.
+async fn check_fenceable(site: &Site) -> Result<()> {
+    let logs = site.list().await?.logs;
+    let probes = logs.into_keys().map(|name| LogProbe { name, ..LogProbe::default() }).collect();
+    let answers = site.probe(&site.rows[0].patterns, probes).await?;
+    if !site.is_all(LinkRole::Copy) || answers.iter().all(|log| !log.relayed) {
+        return Ok(());
+    }
+    let name = &site.name;
+    Err(Error::State(format!(
+        "the source of link {name:?} is a mirror too, so nothing could stop the site that writes; \
+         nothing was changed. Promote that mirror instead, and this one follows. If it is lost, run \
+         `quorate mirror follow {name} --from PROFILE` with the writing site's profile. If both are \
+         lost, stop the runners, and `quorate mirror delete --keep-copies {name}` makes the logs writable here"
+    )))
+}
+
 /// Shows what [`promote`] would keep, and changes nothing.
 pub async fn preview(site: &Client, name: &str) -> Result<Preview> {
     let copy = Site::read(site, name, true).await?.complete()?;
@@ -216,6 +233,7 @@ pub async fn source_answers(site: &Client, name: &str) -> Result<bool> {
 pub async fn promote(site: &Client, name: &str) -> Result<u64> {
     let site = Site::read(site, name, true).await?.complete()?;
     check_promotable(&site)?;
+    check_fenceable(&site).await?;
     let term = site.term() + u64::from(!site.is_forced());
     site.change(Change::Promote(term), |row| row.term < term).await?;
     Ok(term)

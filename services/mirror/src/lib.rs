@@ -12,21 +12,25 @@
 //! | `run` | one runner's turn at a link: a lane for each source group, a prover for each target node |
 //! | `service` | the runner: standby, direction, outages |
 //! | `failover`, `loss` | switch and forced promotion; what a promotion lost, and the rejoin |
+//! | `agreement`, `follow`, `retired` | up to where two sites agree; giving a copy another source; an old site that returns late |
 //! | `topics`, `lost_topics` | extending a link to whole topics; the topics in a loss |
 //! | `error`, `event` | what callers are told |
 //! | `commands` | `quorate mirror` |
 
+mod agreement;
 #[cfg(feature = "commands")]
 pub mod commands;
 mod ending;
 mod error;
 mod event;
 mod failover;
+mod follow;
 mod links;
 mod loss;
 mod lost_topics;
 mod packer;
 pub mod planted;
+mod retired;
 mod run;
 mod service;
 mod site;
@@ -43,6 +47,7 @@ pub use self::{
     error::{Error, Result},
     event::Event,
     failover::{Preview, Switched, preview, promote, source_answers},
+    follow::Surplus,
     links::set_limits,
     loss::{Loss, LostLog, Sink},
     lost_topics::LostTopic,
@@ -76,7 +81,7 @@ impl Default for Timing {
 }
 
 impl Mirror {
-    /// Only [`Self::create`] and [`Self::switch`] treat the two sites differently.
+    /// Only [`Self::create`], [`Self::switch`] and [`Self::follow`] treat the two sites differently.
     pub fn new(name: impl Into<String>, here: Client, other: Client) -> Self {
         let (name, timing, faults) = (name.into(), Timing::default(), planted::Faults::global());
         Self { name, here, other, timing, listener: Arc::new(drop::<Event>), faults }

@@ -10,7 +10,7 @@ use futures::future::try_join_all;
 use prost::Message;
 use quorate_client::{
     LogInfo, ReadBatch,
-    copy::{Change, Cut, Fork, KnownLog, LinkRole, Open, read_batch},
+    copy::{Change, Cut, Fork, KnownLog, LinkNotice, LinkRole, LowerFork, Open, read_batch},
 };
 use quorate_proto::{
     patterns,
@@ -19,9 +19,13 @@ use quorate_proto::{
 
 use crate::{
     Error, LostTopic, Mirror, Result,
+    agreement::{Comparison, Logs, fork_between},
     packer::known_log,
     site::{Site, is_copy},
 };
+
+/// Forks that a rejoin lowers at once.
+const LOWERED_AT_ONCE: usize = 64;
 
 /// What the old site has, and the promoted one doesn't.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -93,7 +97,7 @@ pub(crate) async fn forks(site: &Site) -> Result<Vec<Fork>> {
 }
 
 /// Compares the old site's logs with the copies at the moment of their promotion. `earlier`: the old site's own forks.
-fn compare(
+pub(crate) fn compare(
     old: &BTreeMap<String, LogInfo>,
     forks: Vec<Fork>,
     earlier: Vec<Fork>,
@@ -133,28 +137,59 @@ fn compare(
     (lost, forks.into_keys().collect())
 }
 
+/// A loss, and what a rejoin needs to deal with it.
+pub(crate) struct Measured {
+    pub loss: Loss,
+    /// At the old site.
+    pub logs: Logs,
+    /// The forks that are earlier than the lineages say, because a site has gone back in time.
+    pub lowered: Vec<Fork>,
+}
+
+impl Measured {
+    /// Makes the lost records durable in `sink`.
+    pub async fn save(&self, old: &Site, sink: &mut dyn Sink) -> Result<()> {
+        for group in 0..old.groups {
+            save(old, group, &self.loss, &self.logs, sink).await?;
+        }
+        sink.flush(&self.loss).map_err(Error::Save)
+    }
+}
+
 impl Mirror {
     /// Reports the loss of a forced promotion, and changes nothing. `None` unless the old site has yet to rejoin.
     pub async fn loss(&self) -> Result<Option<Loss>> {
         let Some((new, old)) = self.promoted().await? else { return Ok(None) };
         let sealed = old.rows.iter().all(|row| is_copy(row) && row.term == new.term());
-        Ok(self.measure(&new, &old, sealed).await?.map(|(loss, _)| loss))
+        Ok(self
+            .measure(&new, &old, sealed, new.has_diverged())
+            .await?
+            .map(|measured| measured.loss))
     }
 
     /// Seals the old site, saves what it has lost, and lets runners overwrite it. Returns `None`, without a call to
     /// `sink`, if there was no promotion or an earlier call has saved the records.
     pub async fn rejoin(&self, sink: &mut dyn Sink) -> Result<Option<Loss>> {
+        self.revive(|_| true).await?;
+        self.rejoin_suspecting(sink, false).await
+    }
+
+    /// `went_back`: one of the sites has gone back in time, even if the promoted one has no note of it.
+    pub(crate) async fn rejoin_suspecting(
+        &self,
+        sink: &mut dyn Sink,
+        went_back: bool,
+    ) -> Result<Option<Loss>> {
         let Some((new, old)) = self.promoted().await? else { return Ok(None) };
         self.fence(&old, new.term()).await?;
-        let measured = self.measure(&new, &old, true).await?;
-        if let Some((loss, logs)) = &measured {
-            for group in 0..old.groups {
-                save(&old, group, loss, logs, sink).await?;
-            }
-            sink.flush(loss).map_err(Error::Save)?;
+        let measured = self.measure(&new, &old, true, went_back || new.has_diverged()).await?;
+        if let Some(measured) = &measured {
+            measured.save(&old, sink).await?;
+            lower(&new, &measured.lowered).await?;
         }
         new.change(Change::Rejoined(new.term()), |row| row.forced).await?;
-        Ok(measured.map(|(loss, _)| loss))
+        old.notify(LinkNotice::Unspecified, |_| true).await?;
+        Ok(measured.map(|measured| measured.loss))
     }
 
     /// Whether `here` was promoted by force, and `other` has yet to rejoin.
@@ -179,27 +214,60 @@ impl Mirror {
         Ok(Some((new, old)))
     }
 
-    /// The loss and the old site's logs. `None` once a rejoin has saved the records, and has changed a group.
+    /// `None` once a rejoin has saved the records, and has changed a group.
     async fn measure(
         &self,
         new: &Site,
         old: &Site,
         sealed: bool,
-    ) -> Result<Option<(Loss, BTreeMap<String, LogInfo>)>> {
+        went_back: bool,
+    ) -> Result<Option<Measured>> {
         let term = new.term();
         let waits = |site: &Site| site.rows.iter().all(|row| row.forced && row.term == term);
         if !waits(new) {
             return Ok(None);
         }
-        let all = old.list().await?.logs;
-        let promotion = forks(new).await?;
+        let old_logs = old.list().await?.logs;
+        let sites = Comparison { old, new, old_logs, new_logs: new.list().await?.logs };
+        let mut promotion = forks(new).await?;
+        // The old site's log may be any number of forks away from the one that was promoted.
+        for fork in &mut promotion {
+            if let Some((old, new)) =
+                sites.old_logs.get(&fork.log).zip(sites.new_logs.get(&fork.log))
+                && new.incarnation == fork.promoted_incarnation
+                && let Some(related) = fork_between(old, new)
+            {
+                *fork = Fork { next_offset: related.next_offset.min(fork.next_offset), ..related };
+            }
+        }
+        let lowered = sites.lower(&mut promotion, |_| went_back).await?;
+        let all = sites.old_logs;
         let (logs, deletions) = compare(&all, promotion.clone(), forks(old).await?);
-        let topics = LostTopic::all(&logs, &all, &new.list().await?.logs, &promotion);
+        let topics = LostTopic::all(&logs, &all, &sites.new_logs, &promotion);
         let partial_topics = patterns::all_divided(&old.rows[0].patterns, all.values());
         // After another caller's rejoin, the logs may have been overwritten before they were listed.
         let still = waits(&Site::read(&new.client, &self.name, true).await?);
-        Ok(still.then_some((Loss { term, sealed, logs, deletions, topics, partial_topics }, all)))
+        let loss = Loss { term, sealed, logs, deletions, topics, partial_topics };
+        Ok(still.then_some(Measured { loss, logs: all, lowered }))
     }
+}
+
+/// Corrects the lineages of a promoted site, so that every copy is cut at these forks.
+async fn lower(site: &Site, forks: &[Fork]) -> Result<()> {
+    let key = site.key();
+    for some in forks.chunks(LOWERED_AT_ONCE) {
+        let mut calls = Vec::new();
+        for Fork { log, next_offset, .. } in some.iter().cloned() {
+            let group = site.layout.group_of(&log);
+            calls.push(site.client.change_link(
+                group,
+                &key,
+                Change::LowerFork(LowerFork { log, next_offset }),
+            ));
+        }
+        try_join_all(calls).await?;
+    }
+    Ok(())
 }
 
 /// Exports the lost records of one group of the old site.
@@ -221,7 +289,7 @@ async fn save(
         let lacks_rows =
             find(&log.name).is_some_and(LostLog::has_rows) && !known_log(log).lacks_rows;
         missing += log.next_offset - next_offset + u64::from(lacks_rows);
-        known.push(KnownLog { next_offset, lacks_rows, ..known_log(log) });
+        known.push(KnownLog { next_offset, lacks_rows, last_timestamp_ms: 0, ..known_log(log) });
     }
     if missing == 0 {
         return Ok(());

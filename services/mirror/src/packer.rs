@@ -12,7 +12,11 @@ use quorate_client::{
     LogInfo,
     copy::{CursorState, KnownLog, LogChange, LogUpdate},
 };
-use quorate_proto::{copy::v1::Rows, route::Layout};
+use quorate_proto::{
+    copy::v1::{Refill, Rows},
+    lineage::Line,
+    route::Layout,
+};
 
 /// A group of the target, and the updates of one request to it.
 pub(crate) type Request = (u32, Vec<LogUpdate>);
@@ -52,9 +56,23 @@ pub(crate) struct Packer {
 
 /// The fingerprint stays 0, so an export sends the log's state and cursors again.
 pub(crate) fn known_log(info: &LogInfo) -> KnownLog {
-    let LogInfo { incarnation, next_offset, start_offset, .. } = *info;
-    let (name, lacks_rows) = (info.name.clone(), info.table.is_some_and(|table| table.incomplete));
-    KnownLog { name, incarnation, next_offset, start_offset, lacks_rows, ..KnownLog::default() }
+    KnownLog {
+        name: info.name.clone(),
+        incarnation: info.incarnation,
+        next_offset: info.next_offset,
+        start_offset: info.start_offset,
+        lacks_rows: info.table.is_some_and(|table| table.incomplete),
+        lineage: info.lineage.clone(),
+        last_timestamp_ms: info.last_timestamp_ms,
+        created_ms: info.created_ms,
+        ..KnownLog::default()
+    }
+}
+
+/// The end of a copy once it follows the source's `log`. `None`: it is replaced.
+pub(crate) fn common_end(known: &KnownLog, log: &LogInfo) -> Option<u64> {
+    let line = Line { incarnation: known.incarnation, ancestors: &known.lineage };
+    log.line().agrees_until(line).map(|end| end.min(known.next_offset))
 }
 
 /// What the target has after the rows and batches of an update, which may not be all of its cut. `None`: a deletion.
@@ -62,11 +80,29 @@ fn known_after(before: Option<KnownLog>, update: &LogUpdate) -> Option<KnownLog>
     let info = info(update)?;
     let same = |log: &KnownLog| log.incarnation == update.continues.unwrap_or(info.incarnation);
     let before = before.filter(same).unwrap_or_default();
-    let end = update.batches.last().map(|last| last.first_offset + u64::from(last.count));
-    let next_offset = end.unwrap_or(before.next_offset.max(info.start_offset));
+    let kept_to = update.cut_at.unwrap_or(before.next_offset);
+    let refill = update.refill.as_ref();
+    let earliest = refill.and_then(|refill| refill.earlier.last());
+    let start_offset =
+        earliest.map_or(before.start_offset.min(kept_to), |batch| batch.first_offset);
     // The state says whether the source's table is complete, and not whether the copy is.
-    let lacks_rows = update.rows.as_ref().map_or(before.lacks_rows, |rows| !rows.complete);
-    Some(KnownLog { next_offset, lacks_rows, ..known_log(info) })
+    let lacked_rows = before.lacks_rows || refill.is_some_and(|refill| refill.rows_from.is_some());
+    let mut after = KnownLog {
+        start_offset: start_offset.max(info.start_offset),
+        next_offset: kept_to.max(info.start_offset),
+        lacks_rows: update.rows.as_ref().map_or(lacked_rows, |rows| !rows.complete),
+        last_timestamp_ms: 0,
+        ..known_log(info)
+    };
+    if let Some(last) = update.batches.last() {
+        after.next_offset = last.first_offset + u64::from(last.count);
+        after.last_timestamp_ms = last.timestamp_ms;
+        after.last_crc32c = Some(last.batch_crc32c);
+    } else if update.cut_at.is_none() && after.next_offset == before.next_offset {
+        after.last_timestamp_ms = before.last_timestamp_ms;
+        after.last_crc32c = before.last_crc32c;
+    }
+    Some(after)
 }
 
 fn info(update: &LogUpdate) -> Option<&LogInfo> {
@@ -85,7 +121,8 @@ fn bytes(updates: &[LogUpdate]) -> usize {
     let of = |update: &LogUpdate| {
         let spans: usize = update.cursors.iter().map(|cursor| cursor.delivered.len()).sum();
         let rows = update.rows.as_ref().map_or(0, |rows| rows.rows.len());
-        let items = 1 + rows + update.batches.len() + update.cursors.len() + spans / 4;
+        let earlier = update.refill.as_ref().map_or(0, |refill| refill.earlier.len());
+        let items = 1 + earlier + rows + update.batches.len() + update.cursors.len() + spans / 4;
         (update.encoded_len() + items * FRAMING_BYTES).max(LOG_BYTES)
     };
     updates.iter().map(of).sum()
@@ -115,6 +152,7 @@ fn piece(update: &mut LogUpdate) -> LogUpdate {
         name,
         state,
         continues: update.continues.take(),
+        cut_at: update.cut_at.take(),
         partial: true,
         ..Default::default()
     }
@@ -146,8 +184,8 @@ impl Packer {
 
     /// The number of a source log's records that the target lacks.
     pub fn lacks(&self, log: &LogInfo) -> u64 {
-        let known = self.known.get(&log.name).filter(|known| known.incarnation == log.incarnation);
-        let from = known.map_or(0, |known| known.next_offset).max(log.start_offset);
+        let end = self.known.get(&log.name).and_then(|known| common_end(known, log));
+        let from = end.unwrap_or(0).max(log.start_offset);
         log.next_offset.saturating_sub(from)
     }
 
@@ -165,6 +203,7 @@ impl Packer {
             let update = self.pending.entry(change.name).or_insert_with_key(new);
             if change.state.is_some() {
                 (update.state, update.continues) = (change.state, change.continues);
+                update.cut_at = change.cut_at;
                 update.partial = info(update).is_some_and(|info| info.partial);
             }
             if let Some(Rows { reset, rows, complete }) = change.rows {
@@ -172,6 +211,18 @@ impl Packer {
                 held.reset |= reset;
                 held.rows.extend(rows);
                 held.complete |= complete;
+            }
+            if let Some(Refill { rows_from, earlier, kept }) = change.refill {
+                self.held_bytes += earlier
+                    .iter()
+                    .map(item_bytes)
+                    .chain(kept.iter().map(item_bytes))
+                    .sum::<usize>();
+                self.with_records.insert(update.name.clone());
+                let held = update.refill.get_or_insert_default();
+                held.rows_from = held.rows_from.or(rows_from);
+                held.earlier.extend(earlier);
+                held.kept.extend(kept);
             }
             update.batches.extend(change.batches);
             update.producers.extend(change.producers);
@@ -200,11 +251,12 @@ impl Packer {
         for (name, update) in std::mem::take(&mut self.pending) {
             let group = self.layout.group_of(&name);
             let known = known_after(self.known.remove(&name), &update);
-            if let (Some(KnownLog { lacks_rows, .. }), Some(info), Some(state)) =
+            if let (Some(KnownLog { lacks_rows, last_crc32c, .. }), Some(info), Some(state)) =
                 (known, info(&update), &update.state)
             {
                 let fingerprint = if lacks_rows { 0 } else { state.fingerprint };
-                self.known.insert(name, KnownLog { fingerprint, lacks_rows, ..known_log(info) });
+                let known = KnownLog { fingerprint, lacks_rows, last_crc32c, ..known_log(info) };
+                self.known.insert(name, known);
             }
             groups.entry(group).or_default().push(update);
         }
@@ -256,7 +308,8 @@ impl Requests {
         *used += size;
     }
 
-    /// Sends the rows and then the batches, with `reset` in the first piece and `complete` in the last.
+    /// Sends the rows, the batches and then the refill. The first piece has `reset` and `rows_from`,
+    /// and the last has `complete`.
     fn records_ahead(&mut self, update: &mut LogUpdate) {
         let Rows { reset, rows, complete } = update.rows.take().unwrap_or_default();
         let mut pieces = Vec::new();
@@ -267,8 +320,20 @@ impl Requests {
         for batches in runs(std::mem::take(&mut update.batches), item_bytes, self.limit) {
             pieces.push(LogUpdate { batches, ..piece(update) });
         }
-        if pieces.is_empty() && (reset || complete) {
+        let Refill { rows_from, earlier, kept } = update.refill.take().unwrap_or_default();
+        for earlier in runs(earlier, item_bytes, self.limit) {
+            let refill = Some(Refill { earlier, ..Refill::default() });
+            pieces.push(LogUpdate { refill, ..piece(update) });
+        }
+        for kept in runs(kept, item_bytes, self.limit) {
+            let refill = Some(Refill { kept, ..Refill::default() });
+            pieces.push(LogUpdate { refill, ..piece(update) });
+        }
+        if pieces.is_empty() && (reset || complete || rows_from.is_some()) {
             pieces.push(piece(update));
+        }
+        if let Some(first) = pieces.first_mut().filter(|_| rows_from.is_some()) {
+            first.refill.get_or_insert_default().rows_from = rows_from;
         }
         if let Some(first) = pieces.first_mut().filter(|_| reset) {
             first.rows.get_or_insert_default().reset = true;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     Error, Event, Mirror, Result,
     run::{BACKOFF, OF_THE_SOURCE, Run, back_off, jittered},
-    site::Site,
+    site::{Site, is_copy},
     status,
 };
 
@@ -163,7 +163,11 @@ impl Service<'_> {
         let failing_since = self.active_failing_since.take();
         // Outdated rows are safe, because the nodes check terms and runs. A missing row may be outdated, too.
         let (mut here, mut other) = match mirror.sites(false).await {
-            Err(Error::NoLink(_) | Error::Mismatch(_)) => mirror.sites(true).await?,
+            Err(Error::NoLink(_) | Error::Mismatch(_) | Error::State(_)) => {
+                // A sealed site can do no harm, so its link stays deleted until a rejoin.
+                mirror.revive(|row| !is_copy(row)).await?;
+                mirror.sites(true).await?
+            }
             Err(Error::HalfExtended) => {
                 // Adding other logs than partitions takes the permissions of an operator.
                 mirror.extend_to(Some(&BTreeSet::new()), &[]).await.map_err(|error| match error
@@ -198,6 +202,9 @@ impl Service<'_> {
             )));
         }
         let target = if reversed { &mut other } else { &mut here };
+        if target.has_diverged() {
+            return Err(Error::Diverged(mirror.name.clone()));
+        }
         // This may take seconds, so it precedes the check for another runner.
         target.leave_out_missing().await?;
         let links = status(&target.client).await?.links;

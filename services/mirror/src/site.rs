@@ -192,6 +192,11 @@ impl Site {
         self.rows.iter().any(|row| row.forced && row.term == term && !is_ending(row))
     }
 
+    /// Whether the other site is known to have gone back in time.
+    pub fn has_diverged(&self) -> bool {
+        self.rows.iter().any(|row| row.diverged)
+    }
+
     /// Whether all groups have this role, in one term.
     pub fn is_all(&self, role: LinkRole) -> bool {
         let term = self.term();

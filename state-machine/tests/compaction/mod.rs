@@ -1,6 +1,7 @@
 //! Compacted topics. `contract` has the property, and these are the cases that it doesn't reach.
 
 mod contract;
+mod forks;
 mod site;
 
 use quorate_state_machine::{

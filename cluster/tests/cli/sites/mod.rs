@@ -10,10 +10,12 @@ mod fixture;
 mod following;
 mod handover;
 mod library;
+mod lineage;
 mod payments;
 mod placed;
 mod profile;
 mod tables;
+mod went_back;
 
 pub use self::{
     fixture::{Site, block_on},

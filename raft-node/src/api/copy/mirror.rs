@@ -40,17 +40,21 @@ pub(super) fn command(
             .history
             .filter(|_| level >= FormatLevel::SAFEGUARDS)
             .map(past::point_from_wire),
-        logs: wire.logs.into_iter().map(|log| update(log, level)).collect::<Result<_, _>>()?,
+        logs: wire
+            .logs
+            .into_iter()
+            .map(|log| update(log, &wire.link, level))
+            .collect::<Result<_, _>>()?,
     };
     Ok((group, command))
 }
 
-fn update(wire: wire::LogUpdate, level: FormatLevel) -> Result<LogUpdate, ApiError> {
+fn update(wire: wire::LogUpdate, link: &str, level: FormatLevel) -> Result<LogUpdate, ApiError> {
     let handover = handover::of(&wire, level)?;
     let deleted = wire.deleted_cursors.iter().map(|name| CursorName::new(name));
     Ok(LogUpdate {
         name: LogName::new(&wire.name)?,
-        source: wire.state.map(|state| source(state, handover, level)).transpose()?,
+        source: wire.state.map(|state| source(state, handover, link, level)).transpose()?,
         continues: wire.continues.map(Incarnation),
         rows: rows(wire.rows)?,
         batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
@@ -78,6 +82,7 @@ fn reshape(cut_at: Option<u64>, refill: wire::Refill) -> Result<Reshape, ApiErro
 fn source(
     state: wire::LogState,
     handover: Handover,
+    link: &str,
     level: FormatLevel,
 ) -> Result<SourceLog, ApiError> {
     let info = state.info.ok_or_else(|| ApiError::invalid("a log's state has no `info`"))?;
@@ -95,7 +100,8 @@ fn source(
         writer_epoch: info.writer_epoch.map(WriterEpoch),
         handover,
         lineage: past::lineage_from_wire(ancestors)?,
-        relayed: keeps_lineage && !info.mirror.is_empty(),
+        // A source that was sealed for a switch is a copy through this same link.
+        relayed: keeps_lineage && !["", link].contains(&info.mirror.as_str()),
         next_claim: state.next_claim,
         read_level: read::read_level(info.read_level)?,
         retention: retention::from_wire(info.retention)?,

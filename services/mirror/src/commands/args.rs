@@ -68,6 +68,15 @@ pub(super) enum Command {
     Promote(PromoteArgs),
     /// After a promotion, save what was lost and make the old source a copy
     Rejoin(RejoinArgs),
+    /// Make this copy follow a promoted mirror, a restored cluster, or a source that went back in time
+    #[command(after_help = "Examples:\n  \
+        quorate mirror follow far --from us.toml --dry-run\n  \
+        quorate mirror follow far --from us.toml --save-lost lost/\n\n\
+        Runs at the mirror, and can be repeated. --from names the new source; the old one is not \
+        needed. It saves the records that only this site has. A runner with the same --from then \
+        cuts the copies at their forks, and copies only the difference. --max-loss is switched off. \
+        You need replicate and operate at both sites.")]
+    Follow(RejoinArgs),
     /// End a link, and keep or delete its copies
     Delete(DeleteArgs),
 }
@@ -168,7 +177,7 @@ pub(super) struct SetArgs {
     quorate mirror rejoin dr --from eu.toml --dry-run\n  \
     quorate mirror rejoin dr --from eu.toml --save-lost lost/\n\n\
     Runs at either site, and can be repeated. It makes the old source read-only, and saves the \
-    records that only that site has. The running mirror then replaces the logs that diverged. \
+    records that only that site has. The running mirror then cuts them off, and copies the rest. \
     The printed commands append saved records at the new source; in tables, they skip the keys \
     that have changed since the promotion.")]
 pub(super) struct RejoinArgs {

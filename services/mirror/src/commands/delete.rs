@@ -73,7 +73,10 @@ fn text(args: &DeleteArgs, deleted: &Deleted) -> String {
     for log in &deleted.unfinished {
         text += &format!("  {log} was catching up, and may lack rows or parts of atomic appends\n");
     }
-    if deleted.diverged && deleted.logs == 0 {
+    if deleted.retired {
+        text += "The old source has not rejoined. If it returns, a runner makes it read-only, and \
+                 `quorate mirror rejoin` lists and saves what it has lost. Either brings the link back.\n";
+    } else if deleted.diverged && deleted.logs == 0 {
         text += "The old source has not rejoined. It may have records that the promoted site \
                  lacks, and nothing stops its writers.\n";
     } else if args.link.from.is_none() {

@@ -25,7 +25,7 @@ use crate::{Loss, LostLog, LostTopic, Preview, topics::name_topics};
 /// A longer list would delay the promotion, and hide the age.
 const SHOWN_LOGS: usize = 50;
 const REJOINED: &str = "The old source is a copy again.\n";
-const CHECK_FIRST: &str = "Check saved records before you append them at the new source: outboxes, \
+pub const CHECK_FIRST: &str = "Check saved records before you append them at the new source: outboxes, \
                            resumed producers and workers may have repeated some there. In tables, \
                            the commands skip and list keys that changed after the promotion.\n";
 
@@ -80,7 +80,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
             "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
              The other site may accept appends until a runner reaches it. When it is back, run:\n  \
              quorate mirror rejoin --from PROFILE --save-lost DIR {operand}\n\
-             If that site is a mirror too, stop the writers at its source, and delete this link instead.\n",
+             Other mirrors of that site can follow this one; see quorate mirror follow --help.\n",
             bound.unwrap_or_default()
         ),
     })?;
@@ -185,7 +185,7 @@ fn append_commands(log: &LostLog, topic: Option<&LostTopic>, file: &Path) -> Str
 }
 
 /// `elsewhere` is the new source, unless that is this site.
-fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> String {
+pub fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> String {
     let mut text = format!("Lost records: {}\n", units::grouped(loss.records()));
     let at_new_source =
         |commands: String| elsewhere.map(|target| target.qualify(&commands)).unwrap_or(commands);
@@ -238,6 +238,7 @@ fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> Str
 pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let name = &args.link.name;
     let sites = Sites::open(name, &args.link.from, global).await?;
+    sites.mirror.revive(|_| true).await.map_err(|e| sites.failure(e))?;
     let is_promoted_here = sites.mirror.is_promoted_here().await.map_err(|e| sites.failure(e))?;
     let elsewhere = (!is_promoted_here).then_some(&sites.other_target);
     let answer = |loss: Option<&Loss>, rejoined: bool| {

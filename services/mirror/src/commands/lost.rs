@@ -9,6 +9,7 @@ use std::{
 
 use quorate_client::ReadBatch;
 use quorate_kit::output::{progress::Progress, records, units};
+use rustix::fs::{FlockOperation, flock};
 use sha2::{Digest as _, Sha256};
 
 use crate::{Loss, LostLog, Sink};
@@ -42,6 +43,8 @@ struct Draft {
     writer: records::RecordWriter<File>,
     file: File,
     path: PathBuf,
+    /// Otherwise it gets `path` only when it is complete, so a killed process leaves nothing.
+    is_named: bool,
     target: PathBuf,
 }
 
@@ -72,6 +75,9 @@ impl<'a> Saver<'a> {
     }
 
     fn write(&mut self, dir: &Path, log: &LostLog, batch: &ReadBatch) -> io::Result<()> {
+        if self.draft.is_none() && dir.is_dir() {
+            remove_abandoned(dir)?;
+        }
         if let Some(draft) = self.draft.take_if(|draft| draft.log != log.name) {
             draft.finish()?;
         }
@@ -108,14 +114,29 @@ impl Draft {
     fn new(dir: &Path, log: &LostLog) -> io::Result<Self> {
         create_durably(&std::path::absolute(dir)?)?;
         let path = dir.join(format!(".{:016x}.part", rand::random::<u64>()));
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+        let unnamed = unnamed::create(dir);
+        let is_named = unnamed.is_none();
+        let named = || File::options().write(true).create_new(true).mode(0o600).open(&path);
+        let file = unnamed.map_or_else(named, Ok)?;
+        // Where locks don't work, no other process gets one either.
+        let _unsupported = flock(&file, FlockOperation::NonBlockingLockExclusive);
         let writer = records::RecordWriter::new(file.try_clone()?, records::Show::Json);
-        Ok(Self { log: log.name.clone(), writer, file, path, target: dir.join(file_name(log)) })
+        Ok(Self {
+            log: log.name.clone(),
+            writer,
+            file,
+            path,
+            is_named,
+            target: dir.join(file_name(log)),
+        })
     }
 
     fn finish(mut self) -> io::Result<()> {
         self.writer.flush().map_err(|failure| io::Error::other(failure.what))?;
         self.file.sync_all()?;
+        if !self.is_named {
+            unnamed::link(&self.file, &self.path)?;
+        }
         // An interrupted rejoin has left the same file.
         if self.target.try_exists()? && !have_same_bytes(&self.path, &self.target)? {
             let name = self.target.file_name().unwrap_or_default().display();
@@ -129,6 +150,50 @@ impl Drop for Draft {
     fn drop(&mut self) {
         // Fails if the file was finished.
         let _ = fs::remove_file(&self.path);
+    }
+}
+
+/// Removes the drafts of processes that were killed.
+fn remove_abandoned(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix('.')?.strip_suffix(".part"));
+        if number.is_some_and(|hex| hex.len() == 16 && u64::from_str_radix(hex, 16).is_ok())
+            && entry.file_type()?.is_file()
+            && let Ok(file) = File::open(entry.path())
+            && flock(&file, FlockOperation::NonBlockingLockShared).is_ok()
+        {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Files that have no name yet.
+mod unnamed {
+    use std::{
+        fs::File,
+        io,
+        os::fd::AsRawFd as _,
+        path::{Path, PathBuf},
+    };
+
+    use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
+
+    fn descriptor(file: &File) -> PathBuf {
+        format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+    }
+
+    /// `None` if the file system has no such files.
+    pub fn create(dir: &Path) -> Option<File> {
+        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+        let file = File::from(open(dir, flags, Mode::RUSR | Mode::WUSR).ok()?);
+        descriptor(&file).exists().then_some(file)
+    }
+
+    pub fn link(file: &File, path: &Path) -> io::Result<()> {
+        Ok(linkat(CWD, descriptor(file), CWD, path, AtFlags::SYMLINK_FOLLOW)?)
     }
 }
 

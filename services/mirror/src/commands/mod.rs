@@ -6,6 +6,7 @@ mod checks;
 mod delete;
 pub mod drill;
 mod failover;
+mod follow;
 mod inventory;
 mod lost;
 mod manage;
@@ -43,6 +44,7 @@ pub fn run<'a>(
             Command::Extend(args) => topics::extend(args, global, output).await?,
             Command::Switch(args) => manage::switch(args, global, output).await?,
             Command::Rejoin(args) => failover::rejoin(args, global, output).await?,
+            Command::Follow(args) => follow::run(args, global, output).await?,
             Command::Delete(args) => delete::run(args, global, output).await?,
             Command::Status { name } => return status::run(name.as_deref(), global, output).await,
             Command::Verify(args) => return verify::run(args, global, output).await,

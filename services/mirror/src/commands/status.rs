@@ -196,6 +196,13 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
             "This site was promoted by force, and has no mirror. When the other site is back, run \
              quorate mirror rejoin {name} --from PROFILE --save-lost DIR."
         ),
+        Role::Copy if link.groups.iter().any(|row| row.diverged) => format!(
+            "The source has gone back in time; it may have been started from old copies of its disks. \
+             Nothing is copied. To continue with this site's records, run \
+             `quorate mirror promote {name} --force`, and let the source rejoin. To continue with \
+             the source's, run `quorate mirror follow {name} --from PROFILE --save-lost DIR`. Both \
+             save the records of the other history."
+        ),
         Role::Copy if has_notice(LinkNotice::Overruled) => format!(
             "The other site was promoted by force, and nothing is copied until this one has \
              rejoined. Run `quorate mirror rejoin {name} --from PROFILE --save-lost DIR`."
@@ -222,6 +229,9 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
             "This site has had no contact with its mirror for {}. {runner}",
             time(silent_ms)
         ),
+        Role::Source if link.groups.iter().any(|row| row.awaits_copy) => {
+            format!("The other site has no full copy yet. {runner}")
+        }
         _ if link.runner.iter().all(|runner| runner.problem.is_empty()) => return None,
         _ => "The runner reports a problem.".to_owned(),
     })

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use quorate_client::{
-    Backoff,
+    Backoff, ErrorKind,
     copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open},
 };
 use tokio::time::{Instant, sleep, sleep_until};
@@ -55,7 +55,8 @@ impl Run<'_> {
                 Ok(export) => lane.follow(export).await?,
                 Err(error) => error,
             };
-            if error.is_outdated() {
+            let has_diverged = error.kind() == Some(ErrorKind::BadPosition);
+            if error.is_outdated() || has_diverged && self.past.follows_forks {
                 return Err(error);
             }
             lane.update(|lane| {
@@ -104,6 +105,10 @@ impl Run<'_> {
     }
 }
 
+fn cuts_a_table(response: &ExportResponse) -> bool {
+    response.changes.iter().any(|change| change.cut_at.is_some() && change.refill.is_some())
+}
+
 impl Lane<'_> {
     fn update(&self, change: impl FnOnce(&mut LaneProgress)) {
         self.run.progress.send_modify(|progress| change(&mut progress.lanes[self.group as usize]));
@@ -122,13 +127,20 @@ impl Lane<'_> {
         let behind = logs.iter().map(|log| self.packer.lacks(log)).sum();
         self.update(|lane| lane.behind_records = Some(behind));
         let (patterns, link, link_term) = (key.patterns.clone(), Some(key), self.run.term);
-        let open = Open { group, patterns, link, link_term, ..Open::default() };
-        Ok(source.client.export(open, self.packer.restart()).await?)
+        self.run.check_past().await?;
+        let mut known = self.packer.restart();
+        self.run.describe_tables(&mut known, &logs).await?;
+        let follows_forks = self.run.past.follows_forks;
+        let history = self.run.past.point(group).await;
+        let open =
+            Open { group, patterns, link, link_term, follows_forks, history, ..Open::default() };
+        Ok(source.client.export(open, known).await?)
     }
 
     /// Copies cuts until the export fails, and returns its error. `Err`: the target has failed.
     async fn follow(&mut self, mut export: Export) -> Result<Error> {
         let (mut requested, mut due) = (VecDeque::new(), Instant::now());
+        let mut is_first_cut = true;
         loop {
             let response = tokio::select! {
                 biased;
@@ -144,7 +156,14 @@ impl Lane<'_> {
                     due = now + self.run.mirror.timing.interval;
                     export.request(Cut { without_batches: false });
                 }
-                Some(Ok(response)) => self.copy(response, &mut requested).await?,
+                // A new export can name the keys that were written past the fork, instead of taking all rows.
+                Some(Ok(response)) if !is_first_cut && cuts_a_table(&response) => {
+                    return Ok(Error::State("a table has forked".to_owned()));
+                }
+                Some(Ok(response)) => {
+                    is_first_cut &= response.end.is_none();
+                    self.copy(response, &mut requested).await?;
+                }
                 Some(Err(error)) => return Ok(error.into()),
             }
         }
@@ -158,6 +177,10 @@ impl Lane<'_> {
         self.backoff.reset();
         if let Some(growth) = &self.growth {
             growth.check(&response.changes)?;
+        }
+        if let Some(point) = response.history.filter(|_| !response.changes.is_empty()) {
+            self.writer.set_history(point);
+            self.run.past.advance(point).await;
         }
         let batches = response.changes.iter().flat_map(|change| &change.batches);
         let records: u64 = batches.map(|batch| u64::from(batch.count)).sum();

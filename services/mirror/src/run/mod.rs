@@ -9,6 +9,7 @@ mod feeders;
 mod growth;
 mod lane;
 mod omissions;
+mod past;
 mod prover;
 mod writer;
 
@@ -23,10 +24,10 @@ use futures::{
     future::{BoxFuture, select_all},
 };
 use quorate_client::{
-    Backoff,
+    Backoff, ErrorKind,
     copy::{
-        Change, Confirm, KnownLog, LinkKey, LinkNotice, LinkStatus, ProvenGroup, RunnerStatus,
-        StartRun,
+        Change, ChangeLinkResponse, Confirm, KnownLog, LinkKey, LinkNotice, LinkStatus,
+        ProvenGroup, RunnerStatus, StartRun,
     },
 };
 use quorate_proto::groups::name_groups;
@@ -35,8 +36,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::growth::Growth;
 pub(crate) use self::writer::Writer;
+use self::{growth::Growth, past::Past};
 use crate::{
     Error, Event, Mirror, Result,
     packer::known_log,
@@ -62,6 +63,7 @@ pub(crate) struct Run<'a> {
     key: LinkKey,
     term: u64,
     runs: Runs,
+    past: Past,
     progress: watch::Sender<Progress>,
     /// The run ends before it copies a part of a topic, except of these. `None`: it never does.
     pub partial_topics: Option<BTreeSet<String>>,
@@ -159,8 +161,12 @@ fn shortened(text: &str, bytes: usize) -> String {
 
 /// Takes the run in every group of a copy, so that earlier runners can write nothing more.
 pub(crate) async fn start_run(target: &Site) -> Result<Runs> {
+    runs_in(target, target.change(Change::StartRun(StartRun {}), |_| true).await?)
+}
+
+fn runs_in(target: &Site, answers: Vec<ChangeLinkResponse>) -> Result<Runs> {
     let mut runs = Runs::new();
-    for answer in target.change(Change::StartRun(StartRun {}), |_| true).await? {
+    for answer in answers {
         let current = answer.link.filter(|row| is_copy(row) && row.term == target.term());
         let LinkStatus { group, run, .. } = current.ok_or(Error::Superseded)?;
         runs.insert(group, ProvenGroup { group, run, log_index: answer.log_index });
@@ -175,7 +181,12 @@ impl<'a> Run<'a> {
         target: &'a Site,
         runner: &'a str,
     ) -> Result<Self> {
-        let runs = start_run(target).await?;
+        let answers = target.change(Change::StartRun(StartRun {}), |_| true).await?;
+        if answers.iter().flat_map(|answer| &answer.link).any(|row| row.diverged) {
+            return Err(Error::Diverged(target.name.clone()));
+        }
+        let past = Past::new(&answers);
+        let runs = runs_in(target, answers)?;
         if source.rows.iter().any(|row| is_sealed(row, target.term())) {
             target.notify(LinkNotice::Switching, |_| true).await?;
         }
@@ -188,7 +199,18 @@ impl<'a> Run<'a> {
             target_token_expires_ms: 0,
         });
         let (key, term) = (target.key(), target.term());
-        Ok(Self { mirror, source, target, runner, key, term, runs, progress, partial_topics: None })
+        Ok(Self {
+            mirror,
+            source,
+            target,
+            runner,
+            key,
+            term,
+            runs,
+            past,
+            progress,
+            partial_topics: None,
+        })
     }
 
     /// Copies and proves, until the target fails or the link changes. Outages of the source don't end it.
@@ -201,7 +223,14 @@ impl<'a> Run<'a> {
         ])
         .await
         .0;
-        error
+        if error.kind() != Some(ErrorKind::BadPosition) {
+            return error;
+        }
+        self.mirror.emit(Event::Problem(error.to_string()));
+        self.record_divergence()
+            .await
+            .err()
+            .unwrap_or_else(|| Error::Diverged(self.key.name.clone()))
     }
 
     async fn copy(&self) -> Result<Infallible> {

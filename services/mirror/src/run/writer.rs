@@ -1,7 +1,7 @@
 //! One lane's requests to the groups of the target.
 
 use futures::future::try_join_all;
-use quorate_client::copy::{Copier, CopyRequest, MirrorLogs};
+use quorate_client::copy::{Copier, CopyRequest, HistoryPoint, MirrorLogs};
 
 use super::Runs;
 use crate::{Result, packer::Request, site::Site};
@@ -19,6 +19,11 @@ impl Writer {
             (target.client.copier(), MirrorLogs { link, run, lane, ..MirrorLogs::default() })
         };
         Self { groups: (0..target.groups).map(group).collect() }
+    }
+
+    /// Later requests have changes from this point of the source's history.
+    pub fn set_history(&mut self, point: HistoryPoint) {
+        self.groups.iter_mut().for_each(|(_, head)| head.history = Some(point));
     }
 
     /// Waits only while a group has too many unanswered requests.

@@ -1,6 +1,7 @@
 //! A store next to an imitation of the Raft log, compared with the state in memory.
 
 pub(super) mod copying;
+mod cuts;
 
 use std::{
     fs::{self, File},
