@@ -70,7 +70,10 @@ pub(super) fn record<V: View>(
 ) -> Result<Vec<Appended>, ViewError> {
     let text = after.or(before).and_then(|link| Some(text(context, event(before, after)?, link)));
     let Some(text) = text else { return Ok(Vec::new()) };
-    if !session.group.owns(AUDIT_LOG) || session.log(AUDIT_LOG)?.is_none() {
+    // A fenced log of this name is from before the name was reserved.
+    if !session.group.owns(AUDIT_LOG)
+        || session.log(AUDIT_LOG)?.is_none_or(|log| log.writer_epoch.is_some())
+    {
         return Ok(Vec::new());
     }
     let record = RecordRef { value: text.as_bytes(), ..RecordRef::default() };

@@ -173,7 +173,7 @@ impl Replicated for DeleteRows {
         if let Some(refused) = removal::obstacle(name, &log).or_else(fenced) {
             return Ok(Done::refused(Some(&log), refused));
         }
-        let bounds = match mirror::loss::check(session, std::iter::once(name))? {
+        let bounds = match mirror::loss::check(session, std::iter::once(name), context.at.term)? {
             Ok(bounds) => bounds,
             Err(refused) => return Ok(Done::refused(Some(&log), refused)),
         };
