@@ -101,7 +101,7 @@ fn expiring(link: &Link) -> Option<String> {
     let also = if link.limits.max_loss_ms > 0 { ", and the source's appends" } else { "" };
     Some(format!(
         "A token of the runner {state}, which stops the copying{also}. Issue new ones at both \
-         sites, and write them to the runner's token files; it reloads those."
+         sites, and write them to the runner's token files. Under systemd, also restart it."
     ))
 }
 
