@@ -85,7 +85,7 @@ archive:
     credentialsSecret: ""
     # A secret with the key `token`, for a cluster with tls.administrators. Create it once the cluster runs; the pod
     # waits for it. The token's principal needs `read` and `configure` on all logs, and `access` to archive the
-    # principals' rules.
+    # hashes of tokens with --tokens.
     tokenSecret: ""
     # More options, for example: ["--keep=30d"]. Without --keep, nothing is ever deleted from the archive.
     extraArgs: []
