@@ -35,6 +35,8 @@ pub(super) struct Archived {
     pub at_ms: Option<u64>,
     /// The rounds whose changes `round` lacks, because they have no intact copy.
     pub lost_rounds: Vec<Damage>,
+    /// The same for the other `points`.
+    pub lost_elsewhere: Vec<Damage>,
     /// The damaged data objects that a check has found.
     pub damage: Vec<Damage>,
 }
@@ -103,6 +105,7 @@ impl Archived {
             exact_ms,
             at_ms,
             lost_rounds,
+            lost_elsewhere: Vec::new(),
             damage: Vec::new(),
         })
     }
@@ -111,6 +114,7 @@ impl Archived {
     pub fn is_suspect(&self) -> bool {
         let is_loaded = |chain: &Chain| self.points.keys().any(|round| round.0 == chain.number);
         !self.lost_rounds.is_empty()
+            || !self.lost_elsewhere.is_empty()
             || self.chains.iter().any(|chain| chain.damaged.is_some() && is_loaded(chain))
     }
 

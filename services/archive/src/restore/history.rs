@@ -23,7 +23,10 @@ impl Archived {
             return Ok(Some(last));
         }
         let point = match self.archive.salvage(chain.number, chain.last_round).await {
-            Ok(salvaged) => salvaged.point,
+            Ok(salvaged) => {
+                self.lost_elsewhere.extend(salvaged.lost);
+                salvaged.point
+            }
             Err(Error::Damaged(_) | Error::NoSuchRound { .. }) => return Ok(None),
             Err(error) => return Err(failure(error)),
         };
@@ -96,6 +99,10 @@ impl Archived {
                     chain.number
                 )),
             }
+        }
+        for lost in self.lost_elsewhere.iter().filter(|lost| lost.chain < self.round.0) {
+            notes
+                .push(format!("the round {} is lost, so the history may begin later", lost.object));
         }
         self.add_sizes(logs).await?;
         let revived = logs.iter().filter(|log| log.offsets.start < log.trimmed_on_request);

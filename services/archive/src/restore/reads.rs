@@ -27,6 +27,10 @@ pub(super) async fn resume(plan: &Plan, target: &Target, output: Output) -> Vec<
     };
     let mut done = 0;
     let turn_on = async {
+        // The settings of an earlier restore's logs are the operator's.
+        if plan.is_repeated {
+            return Ok(());
+        }
         if let Some(log) = logs.iter().find(has_history) {
             probe(client, log).await?;
         }
@@ -36,10 +40,7 @@ pub(super) async fn resume(plan: &Plan, target: &Target, output: Output) -> Vec<
         }
         Ok::<(), Error>(())
     };
-    // The settings of an earlier restore's logs are the operator's.
-    if !plan.is_repeated
-        && let Err(error) = turn_on.await
-    {
+    if let Err(error) = turn_on.await {
         output.note(&format!("warning: can't turn archive reads on: {}", error.message()));
     }
     logs[done..].iter().map(|log| commands::archive_reads(&log.name)).collect()
