@@ -23,9 +23,9 @@ import (
 //
 // It fails with [ErrInvalid] if the address is not valid, or if the token would be sent there in plaintext.
 func (c *Client) Connection(address string) (grpc.ClientConnInterface, error) {
-	to, err := parseEndpoint(address, c.routing.secure)
+	to, err := parseEndpoint(address, c.sites[0].routing.secure)
 	if err == nil {
-		err = c.connections.security.check(to)
+		err = c.siteOf(to).connections.security.check(to)
 	}
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ type nodeConnection struct {
 func (n nodeConnection) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
 	ctx, cancel := n.client.limited(ctx)
 	defer cancel()
-	node, shown, err := n.client.connections.reach(ctx, n.to)
+	node, shown, err := n.client.siteOf(n.to).connections.reach(ctx, n.to)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (n nodeConnection) Invoke(ctx context.Context, method string, request, repl
 func (n nodeConnection) NewStream(
 	ctx context.Context, description *grpc.StreamDesc, method string, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	node, shown, err := n.client.connections.reach(ctx, n.to)
+	node, shown, err := n.client.siteOf(n.to).connections.reach(ctx, n.to)
 	if err != nil {
 		return nil, err
 	}

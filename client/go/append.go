@@ -149,7 +149,7 @@ func (c *Client) appendWith(
 	if err != nil {
 		return Appended{}, err
 	}
-	c.routing.confirm(log, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	appended, err := appendedFromWire(answer.Part, answer.Position, answer.Stamp, at)
 	if err != nil {
 		return Appended{}, err
@@ -281,7 +281,7 @@ func (c *Client) appendStep(
 	if len(answer.Parts) != len(parts) {
 		return nil, incomplete("answer to every part", at)
 	}
-	c.routing.confirm(parts[0].Log, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(parts[0].Log, at, answer.Stamp)
 	all := make([]Appended, len(parts))
 	for n, part := range answer.Parts {
 		if all[n], err = appendedFromWire(part, answer.Position, answer.Stamp, at); err != nil {

@@ -71,7 +71,7 @@ func (c *Client) mostCompletePage(
 		}
 		return best, nil
 	}
-	answer, _, err := perform(ctx, c, readCall(request.Prefix, consistency), attempt)
+	answer, _, err := perform(ctx, c, listCall(request.Prefix, consistency), attempt)
 	if err != nil && err.Retryable && best != nil && ctx.Err() != context.Canceled {
 		return best, nil
 	}

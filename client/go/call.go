@@ -35,6 +35,8 @@ type call struct {
 	// When the node answers. Waiting for more than a quorum may take longer than an election, so no attempt is cut
 	// short.
 	ack Ack
+	// log is a prefix, and any site can answer.
+	listing bool
 }
 
 func writeCall(log string, repeatable bool) call { return call{log: log, repeatable: repeatable} }
@@ -43,13 +45,17 @@ func readCall(log string, requested Consistency) call {
 	return call{log: log, repeatable: true, requested: &requested}
 }
 
+func listCall(prefix string, requested Consistency) call {
+	return call{log: prefix, repeatable: true, requested: &requested, listing: true}
+}
+
 // Calls an RPC with one answer. write: the call would change something, so its effect is unknown if the answer is
 // lost.
 func unary[T any](
 	c *Client, write bool, invoke func(context.Context, pb.LogServiceClient) (T, error),
 ) func(context.Context, endpoint) (T, *Error) {
 	return func(ctx context.Context, to endpoint) (T, *Error) {
-		node, shown, err := c.connections.reach(ctx, to)
+		node, shown, err := c.siteOf(to).connections.reach(ctx, to)
 		if err != nil {
 			var none T
 			return none, err
@@ -80,14 +86,14 @@ func perform[T any](
 	if call.requested != nil {
 		routed := c.routed(call.log, *call.requested)
 		call.requested = &routed
-		to = c.reader(call.log, routed, nil)
-	} else {
-		to = c.routing.writer(call.log)
 	}
+	first := time.Now()
+	c.awaitSites(ctx)
 	var hints hints
 	var reason *Error
 	earlierUnknown := false
 	for number := 0; ; number++ {
+		err := c.steer(call, &to)
 		began := time.Now()
 		timeout := deadline.Sub(began)
 		if !hasDeadline {
@@ -95,9 +101,13 @@ func perform[T any](
 			timeout = max(c.timeout, attemptTimeout)
 		}
 		if call.repeatable && call.ack == AckQuorum {
-			timeout = min(timeout, c.attemptLimit(call, number))
+			timeout = min(timeout, c.attemptLimit(call, to, number))
 		}
-		answer, err := tryOnce(ctx, c, call, to, timeout, attempt)
+		var answer T
+		if err == nil {
+			answer, err = tryOnce(ctx, c, call, to, timeout, attempt)
+		}
+		err = c.review(call.log, first, err)
 		if err == nil || !err.Retryable && err.fromNode {
 			c.outage.answered(write)
 		}
@@ -110,6 +120,9 @@ func perform[T any](
 			return none, to, closedError().withEffect(err.Effect)
 		}
 		if ctx.Err() != nil && !err.fromNode {
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				c.gaveUp(call.log, to, err)
+			}
 			return none, to, explained(ctx, err, reason)
 		}
 		pause := pauseAfter(number, hints.isNewLeader(err), err, rand.Float64())
@@ -117,6 +130,7 @@ func perform[T any](
 		// A wrong address rarely recovers in the last moment, and an attempt that is cut short has an unknown effect.
 		isFinal = isFinal || err.wrongCluster && hasDeadline && time.Until(deadline) < lastMoment
 		if isFinal || !mayRepeat(err, call.repeatable) || hasDeadline && pause >= time.Until(deadline)-worthATry {
+			c.gaveUp(call.log, to, err)
 			return none, to, betterReason(reason, err).withEffect(err.Effect)
 		}
 		if closed := c.outage.failed(err, write, began); closed != nil {
@@ -177,14 +191,14 @@ func tryOnce[T any](
 		// Only an answer that the replica did not have to wait for shows the round trip.
 		roundTrip = max(time.Since(began), 1)
 	}
-	c.routing.answered(to, roundTrip)
+	c.siteOf(to).routing.answered(to, roundTrip)
 	return answer, nil
 }
 
 // How long an attempt of a repeatable call may take.
-func (c *Client) attemptLimit(call call, number int) time.Duration {
+func (c *Client) attemptLimit(call call, to endpoint, number int) time.Duration {
 	elsewhere := call.requested != nil && call.requested.hasPositions() &&
-		c.routeOf(call.log, *call.requested) != RouteLeader
+		c.routeOf(c.siteOf(to).routing, call.log, *call.requested) != RouteLeader
 	if elsewhere {
 		return min(attemptTimeout, fairWait<<min(number, 8))
 	}
@@ -216,7 +230,7 @@ func faultOf(err *Error, requested Consistency) (fault, bool) {
 func (c *Client) blame(at endpoint, requested Consistency, err *Error, timeout time.Duration) {
 	why, guilty := faultOf(err, requested)
 	if guilty && (err.Kind != ErrDeadline || timeout >= fairWait) {
-		c.routing.failed(at, why, requested)
+		c.siteOf(at).routing.failed(at, why, requested)
 	}
 }
 
@@ -224,21 +238,21 @@ func (c *Client) blame(at endpoint, requested Consistency, err *Error, timeout t
 // depends on it.
 func (c *Client) routed(log string, requested Consistency) Consistency {
 	if requested.Level == OfLog {
-		if level, known := c.routing.level(log); known {
+		if level, known := c.sites[0].routing.level(log); known {
 			return requested.withLevel(level)
 		}
 	}
 	return requested
 }
 
-func (c *Client) routeOf(log string, requested Consistency) Route {
+func (c *Client) routeOf(routing *routing, log string, requested Consistency) Route {
 	switch {
 	case c.route != RouteDefault:
 		return c.route
 	case requested.Level == Linearizable:
 		// The leader answers linearizable reads fastest.
 		return RouteLeader
-	case requested.Level == OfLog && c.routing.knowsLeader(log):
+	case requested.Level == OfLog && routing.knowsLeader(log):
 		// It may be linearizable, too. If the leader is not known either, any replica is as good a guess.
 		return RouteLeader
 	default:
@@ -247,14 +261,14 @@ func (c *Client) routeOf(log string, requested Consistency) Route {
 }
 
 // Where a read goes. Also probes ejected replicas in the background.
-func (c *Client) reader(log string, requested Consistency, failed *endpoint) endpoint {
-	route := c.routeOf(log, requested)
-	chosen, due := c.routing.reader(route, requested, failed)
+func (c *Client) reader(routing *routing, log string, requested Consistency, failed *endpoint) endpoint {
+	route := c.routeOf(routing, log, requested)
+	chosen, due := routing.reader(route, requested, failed)
 	for _, probe := range due {
 		c.spawn(func() { c.probe(log, probe) })
 	}
 	if route == RouteLeader {
-		return c.routing.writer(log)
+		return routing.writer(log)
 	}
 	return chosen
 }
@@ -279,17 +293,17 @@ func (c *Client) probe(log string, probe probe) {
 		}
 	}
 	if roundTrip > 0 {
-		c.routing.setDrained(probe.endpoint, answer.GetHeader().GetDrained())
+		c.siteOf(probe.endpoint).routing.setDrained(probe.endpoint, answer.GetHeader().GetDrained())
 	}
-	c.routing.probed(probe.endpoint, roundTrip, answer.GetHeader().GetZone())
+	c.siteOf(probe.endpoint).routing.probed(probe.endpoint, roundTrip, answer.GetHeader().GetZone())
 }
 
 // Where to send a read after an error.
 func (c *Client) nextReader(log string, requested Consistency, failed endpoint, err *Error) endpoint {
 	_, guilty := faultOf(err, requested)
-	if targetOf(err) == targetNext && guilty && c.routeOf(log, requested) != RouteLeader {
-		c.routing.forget(log, failed)
-		return c.reader(log, requested, &failed)
+	if targetOf(err) == targetNext && guilty && c.routeOf(c.siteOf(failed).routing, log, requested) != RouteLeader {
+		c.siteOf(failed).routing.forget(log, failed)
+		return c.reader(c.siteOf(failed).routing, log, requested, &failed)
 	}
 	return c.next(log, failed, err)
 }
@@ -297,30 +311,38 @@ func (c *Client) nextReader(log string, requested Consistency, failed endpoint, 
 // Where to send a write after an error. Remembers what the error shows about the leader.
 func (c *Client) next(log string, failed endpoint, err *Error) endpoint {
 	if err.wrongCluster {
-		c.routing.foundForeign(failed)
+		c.siteOf(failed).routing.foundForeign(failed)
 	}
 	switch targetOf(err) {
 	case targetSame:
 		return failed
 	case targetLeader:
 		// Don't follow an outdated hint, or one back to the node that has just failed.
-		if leader, ok := c.routing.learn(log, err.Leader); ok && leader != failed {
+		if leader, ok := c.siteOf(failed).routing.learn(log, err.Leader); ok && leader != failed {
 			return leader
 		}
 	default:
-		c.routing.forget(log, failed)
+		c.siteOf(failed).routing.forget(log, failed)
 	}
-	return c.routing.after(failed)
+	return c.siteOf(failed).routing.after(failed)
+}
+
+// Learns from the last failure of a call, so that the next call does not begin at a node that is silent or has lost the
+// lead. A short deadline leaves no time for a second attempt.
+func (c *Client) gaveUp(log string, failed endpoint, err *Error) {
+	if err.Retryable && err.Effect != EffectApplied {
+		c.siteOf(failed).routing.resume(c.next(log, failed, err))
+	}
 }
 
 // Remembers what a read header shows: the leader, a drained node, and the log's own level if the read used it.
 func (c *Client) learn(log string, from endpoint, requested Consistency, header *pb.ReadHeader) {
 	if header.Drained {
 		// Only a probe ends that: the header of a forwarded read is the leader's.
-		c.routing.setDrained(from, true)
+		c.siteOf(from).routing.setDrained(from, true)
 	}
-	c.routing.learn(log, leaderFromWire(header.Leader))
+	c.siteOf(from).routing.learn(log, leaderFromWire(header.Leader))
 	if requested.Level == OfLog && header.Given != nil {
-		c.routing.learnLevel(log, readLevelFromWire(header.Given))
+		c.sites[0].routing.learnLevel(log, readLevelFromWire(header.Given))
 	}
 }

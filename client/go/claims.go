@@ -99,14 +99,11 @@ func (c *Client) claim(
 	if options.Create {
 		request.Create = &pb.NewCursor{Mode: modeToWire(options.Shared), Start: options.Start.toWire()}
 	}
-	answer, at, err := perform(ctx, c, writeCall(log, true), unary(c, true,
-		func(ctx context.Context, stub pb.LogServiceClient) (*pb.ClaimResponse, error) {
-			return stub.Claim(ctx, request)
-		}))
+	answer, at, err := perform(ctx, c, writeCall(log, true), c.claimAttempt(request))
 	if err != nil {
 		return Claimed{}, err
 	}
-	c.routing.confirm(log, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	claimed := Claimed{
 		Claim:       answer.GetClaim(),
 		Holder:      answer.Holder,
@@ -199,7 +196,7 @@ func (c *Client) acknowledge(ctx context.Context, acknowledgement *pb.Acknowledg
 	if err != nil {
 		return 0, err
 	}
-	c.routing.confirm(acknowledgement.Log, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(acknowledgement.Log, at, answer.Stamp)
 	return answer.CursorOffset, nil
 }
 

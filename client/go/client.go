@@ -38,6 +38,14 @@ type Options struct {
 	// All files are read again when they change.
 	TokenFile string
 
+	// OtherSites are sites that links join to this one. Each call goes to the site that writes its log, and waits out a
+	// planned switch. Logs outside the links stay at the first site. After a forced promotion, a client that has used
+	// the old site fails with [ErrLogRecreated], and a new client uses the promoted one.
+	OtherSites []Site
+	// WaitForSwitch lets a client with only one site wait while that site is a mirror. [ErrReadOnly] is then retried, and
+	// [Client.Consume] stands by until the site writes, or until its context ends.
+	WaitForSwitch bool
+
 	// DialContext replaces net.Dialer for connections to nodes. The address is HOST:PORT.
 	DialContext func(ctx context.Context, address string) (net.Conn, error)
 }
@@ -98,10 +106,12 @@ type Client struct {
 
 // What a client shares with its variants ([Client.WithRoute]).
 type core struct {
-	timeout     time.Duration
-	routing     *routing
-	connections *connections
-	shared      *sharedProducers
+	timeout time.Duration
+	// Never empty.
+	sites []site
+	// nil if the client has no use for the roles of sites.
+	surveyor *surveyor
+	shared   *sharedProducers
 
 	// Ends with the client.
 	root context.Context
@@ -131,22 +141,6 @@ type core struct {
 // It fails with [ErrInvalid] if there is no endpoint, if one of them is not a valid address, if a file with
 // certificates or a token can't be used, or if a token would be sent in plaintext.
 func New(options Options) (*Client, error) {
-	if len(options.Endpoints) == 0 {
-		return nil, newError(ErrInvalid, "a client needs the address of at least one node")
-	}
-	security, err := openSecurity(options)
-	if err != nil {
-		return nil, err
-	}
-	endpoints := make([]endpoint, len(options.Endpoints))
-	for at, address := range options.Endpoints {
-		if endpoints[at], err = parseEndpoint(address, options.CAFile != ""); err != nil {
-			return nil, err
-		}
-		if err := security.check(endpoints[at]); err != nil {
-			return nil, err
-		}
-	}
 	if options.Timeout <= 0 {
 		options.Timeout = 10 * time.Second
 	}
@@ -156,19 +150,29 @@ func New(options Options) (*Client, error) {
 	root, stop := context.WithCancel(context.Background())
 	client := &Client{
 		core: &core{
-			timeout:     options.Timeout,
-			routing:     newRouting(endpoints, options.Zone),
-			connections: newConnections(security, options),
-			shared:      &sharedProducers{slots: map[string]*slot{}},
-			root:        root,
-			stop:        stop,
-			ending:      map[chan struct{}]struct{}{},
-			producers:   map[*Producer]struct{}{},
-			consumers:   map[closable]struct{}{},
+			timeout:   options.Timeout,
+			shared:    &sharedProducers{slots: map[string]*slot{}},
+			root:      root,
+			stop:      stop,
+			ending:    map[chan struct{}]struct{}{},
+			producers: map[*Producer]struct{}{},
+			consumers: map[closable]struct{}{},
 		},
 		route: options.Route,
 	}
-	client.connections.guard = newGuard(client.core, endpoints)
+	all := []Options{options}
+	for _, other := range options.OtherSites {
+		all = append(all, other.within(options))
+	}
+	for _, one := range all {
+		if err := client.addSite(one); err != nil {
+			stop()
+			return nil, err
+		}
+	}
+	if len(all) > 1 || options.WaitForSwitch {
+		client.surveyor = newSurveyor(client.core)
+	}
 	return client, nil
 }
 
@@ -209,7 +213,9 @@ func (c *Client) Close() error {
 	c.closed = true
 	c.mu.Unlock()
 	c.stop()
-	c.connections.close()
+	for _, site := range c.sites {
+		site.connections.close()
+	}
 	c.tasks.Wait()
 	return first
 }

@@ -118,6 +118,9 @@ type idleProducer struct {
 // [ErrInvalid] if the cursor has the other mode, and with [ErrUnsupported] while a node of the cluster runs an older
 // release. If [ConsumeOptions.DeadLetterLog] can't accept records, it fails before it creates or claims anything.
 func (c *Client) Consume(ctx context.Context, log, cursor string, options ConsumeOptions) (*Consumer, error) {
+	if err := c.awaitWriter(ctx, log); err != nil {
+		return nil, err
+	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	if err := options.complete(); err != nil {

@@ -203,17 +203,17 @@ func (c *Client) SetCursor(ctx context.Context, log, cursor string, options Curs
 			request.Hold.MaxAgeMs = new(wholeMilliseconds(hold.MaxAge))
 		}
 	}
-	answer, at, err := perform(ctx, c, writeCall(log, true), unary(c, true,
+	answer, at, err := perform(ctx, c, writeCall(log, true), atWriter(c, log, unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetCursorResponse, error) {
 			return stub.SetCursor(ctx, request)
-		}))
+		})))
 	if err != nil {
 		return CursorInfo{}, err
 	}
 	if answer.Cursor == nil {
 		return CursorInfo{}, incomplete("cursor", at)
 	}
-	c.routing.confirm(log, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	return cursorFromWire(answer.Cursor), nil
 }
 
@@ -227,7 +227,7 @@ func (c *Client) DeleteCursor(ctx context.Context, log, cursor string, options C
 	if err != nil {
 		return false, err
 	}
-	c.routing.confirm(log, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	return answer.Existed, nil
 }
 

@@ -76,7 +76,6 @@ func newDriver(p *Producer, options ProducerOptions, renewable bool) *driver {
 			queue:        p.queue,
 			nextSequence: options.NextSequence,
 		},
-		endpoint: p.client.routing.writer(p.log),
 		answered: time.Now(),
 	}
 	if p.Incarnation() == 0 {
@@ -89,6 +88,7 @@ func newDriver(p *Producer, options ProducerOptions, renewable bool) *driver {
 func (d *driver) run() {
 	timer := time.NewTimer(maxAge)
 	defer timer.Stop()
+	d.client.awaitSites(d.client.root)
 	err := d.deliver(timer)
 	d.dropStream()
 	if err != nil {
@@ -219,12 +219,19 @@ func (d *driver) send() *Error {
 	if d.window.isIdle() || !d.resumeAt.IsZero() {
 		return nil
 	}
+	if d.stream != nil && d.client.hasLeft(writeCall(d.log, true), d.endpoint) {
+		d.window.disconnected(true)
+		d.dropStream()
+	}
 	now := time.Now()
 	if d.stream == nil {
 		// Timers stand still while the machine is suspended, so they may not have noticed.
 		if since := d.window.inDoubtSince(); !since.IsZero() && surelyPassed(since, now) > maxAge {
 			return newError(ErrDeadline, "an append without an answer is too old to be sent again: the log might not "+
 				"recognise it").withEffect(EffectUnknown)
+		}
+		if err := d.client.steer(writeCall(d.log, true), &d.endpoint); err != nil {
+			return d.lost(err, false)
 		}
 		d.stream = d.client.openStream(d.endpoint)
 		d.alive = now
@@ -280,14 +287,14 @@ func (d *driver) onEvent(event streamEvent) *Error {
 		d.window.maxBatches = d.maxBatches
 		if stamp != nil {
 			d.hints.saw(stamp.Term)
-			d.client.routing.confirm(d.log, d.endpoint, stamp)
+			d.client.siteOf(d.endpoint).routing.confirm(d.log, d.endpoint, stamp)
 		}
 		return nil
 	}
 }
 
 func (d *driver) onRefusal(tag uint64, refusal *Error) *Error {
-	verdict, err := d.window.refuse(tag, refusal)
+	verdict, err := d.window.refuse(tag, d.client.review(d.log, d.window.oldest(), refusal))
 	switch {
 	case verdict == verdictAnswered:
 		d.progressed()
@@ -327,6 +334,7 @@ func (d *driver) progressed() {
 func (d *driver) lost(err *Error, delivered bool) *Error {
 	d.window.disconnected(delivered)
 	d.dropStream()
+	err = d.client.review(d.log, d.window.oldest(), err)
 	if !err.Retryable {
 		return err
 	}

@@ -12,6 +12,8 @@ type endpoint struct {
 	hostPort string
 	// The node speaks TLS.
 	secure bool
+	// The index of its site. Two sites may advertise the same address.
+	site int
 }
 
 // Parses HOST:PORT, http://HOST:PORT or https://HOST:PORT. secure: what an address without a scheme means.
@@ -33,7 +35,7 @@ func parseEndpoint(address string, secure bool) (endpoint, *Error) {
 	if err != nil || notANumber != nil || number == 0 || host == "" || strings.ContainsAny(host, "/@?# ") {
 		return endpoint{}, newError(ErrInvalid, "%q is not the address of a node: use HOST:PORT", address)
 	}
-	return endpoint{net.JoinHostPort(host, port), secure}, nil
+	return endpoint{hostPort: net.JoinHostPort(host, port), secure: secure}, nil
 }
 
 // String returns the address as a URL.

@@ -58,7 +58,7 @@ func (c *Client) openReadStream(to endpoint, request streamRequest) *readStream 
 
 // Passes on all messages. Returns why the stream has ended, or nil if all is sent.
 func (s *readStream) receive(ctx context.Context, c *Client, to endpoint, request streamRequest) *Error {
-	node, shown, err := c.connections.reach(ctx, to)
+	node, shown, err := c.siteOf(to).connections.reach(ctx, to)
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,9 @@ func (f *feed) next(ctx context.Context, request func() streamRequest) (*pb.Read
 					// stream does not show that much.
 					f.client.learn(f.log, f.endpoint, f.requested, message.response.Header)
 					f.progressed()
-					if message.response.Header.Drained {
+					if f.client.hasLeft(readCall(f.log, f.requested), f.endpoint) {
+						f.close()
+					} else if message.response.Header.Drained {
 						f.moveAway()
 					}
 				}
@@ -213,7 +215,8 @@ func (f *feed) next(ctx context.Context, request func() streamRequest) (*pb.Read
 
 // Leaves a drained node if there is another one. Only tails have later headers, so a read is finished where it began.
 func (f *feed) moveAway() {
-	if other := f.client.reader(f.log, f.requested, &f.endpoint); other != f.endpoint && f.client.routing.isInUse(other) {
+	routing := f.client.siteOf(f.endpoint).routing
+	if other := f.client.reader(routing, f.log, f.requested, &f.endpoint); other != f.endpoint && routing.isInUse(other) {
 		f.close()
 		f.endpoint = other
 	}
@@ -259,6 +262,9 @@ func (f *feed) reopen(ctx context.Context, request streamRequest) (*pb.ReadRespo
 		f.endpoint = f.client.nextReader(f.log, f.requested, f.endpoint, err)
 		f.failure = nil
 		f.attempt++
+	}
+	if err := f.client.steer(readCall(f.log, f.requested), &f.endpoint); err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(f.client.timeout, f.idle))
 	defer cancel()

@@ -19,6 +19,14 @@ type seen struct {
 	position    Position
 }
 
+// A group of one site. Only its points can be compared with each other.
+type history struct {
+	cluster string
+	group   uint32
+}
+
+func (s seen) history() history { return history{s.position.cluster(), s.group} }
+
 type seenLog struct {
 	log string
 	seen
@@ -32,17 +40,18 @@ type seenLog struct {
 type frontier struct {
 	logs map[string]seen
 	// By group. With the name of the log that was read then, which may have been forgotten.
-	newest map[uint32]seenLog
+	newest map[history]seenLog
 }
 
-func newFrontier() frontier { return frontier{map[string]seen{}, map[uint32]seenLog{}} }
+func newFrontier() frontier { return frontier{map[string]seen{}, map[history]seenLog{}} }
 
 // Adds a point at which a log was seen.
 func (f *frontier) observe(log string, at seen) {
 	f.reached(log, at)
 	known, ok := f.logs[log]
-	// A log never changes its group. A point in another group is from another cluster, and nodes refuse it.
-	if ok && known.group == at.group && known.logIndex >= at.logIndex {
+	// A point in another group is from the other side of a split or a switch. Either point is enough, because nodes
+	// serve a read with the earlier one linearizably.
+	if ok && known.history() == at.history() && known.logIndex >= at.logIndex {
 		return
 	}
 	if !ok && len(f.logs) >= maxSeenLogs {
@@ -53,8 +62,8 @@ func (f *frontier) observe(log string, at seen) {
 
 // Adds a point of the group, seen in a read of a log, which need not exist.
 func (f *frontier) reached(log string, at seen) {
-	if known, ok := f.newest[at.group]; !ok || known.logIndex < at.logIndex {
-		f.newest[at.group] = seenLog{log, at}
+	if known, ok := f.newest[at.history()]; !ok || known.logIndex < at.logIndex {
+		f.newest[at.history()] = seenLog{log, at}
 	}
 }
 
@@ -75,24 +84,30 @@ func (f *frontier) needs(log string) (own []Position, foreign []seenLog) {
 	if ok {
 		own = []Position{known.position}
 	}
-	for _, group := range slices.Sorted(maps.Keys(f.newest)) {
+	for _, group := range f.histories() {
 		newest := f.newest[group]
 		// If the log's group is not known, it may be any.
-		if !ok || known.group == group && known.logIndex < newest.logIndex {
+		if !ok || known.history() == group && known.logIndex < newest.logIndex {
 			foreign = append(foreign, newest)
 		}
 	}
 	return own, foreign
 }
 
+func (f *frontier) histories() []history {
+	return slices.SortedFunc(maps.Keys(f.newest), func(a, b history) int {
+		return cmp.Or(cmp.Compare(a.cluster, b.cluster), cmp.Compare(a.group, b.group))
+	})
+}
+
 // All points. First the newest of each group, which must not be left out.
 func (f *frontier) byWeight() []seenLog {
 	var all, others []seenLog
-	for _, group := range slices.Sorted(maps.Keys(f.newest)) {
+	for _, group := range f.histories() {
 		all = append(all, f.newest[group])
 	}
 	for _, log := range slices.Sorted(maps.Keys(f.logs)) {
-		if point := (seenLog{log, f.logs[log]}); f.newest[point.group] != point {
+		if point := (seenLog{log, f.logs[log]}); f.newest[point.history()] != point {
 			others = append(others, point)
 		}
 	}

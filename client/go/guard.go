@@ -212,11 +212,11 @@ func (g *guard) askConfigured(ctx context.Context, expected string, isEnough fun
 func (g *guard) ask(ctx context.Context, to endpoint, expected string) foundCluster {
 	ctx, cancel := context.WithTimeout(ctx, nameWithin)
 	defer cancel()
-	shown, err := g.client.connections.security.show(to)
+	shown, err := g.client.siteOf(to).connections.security.show(to)
 	if err != nil {
 		return foundCluster{err: err}
 	}
-	node, err := g.client.connections.connect(ctx, to)
+	node, err := g.client.siteOf(to).connections.connect(ctx, to)
 	if err != nil {
 		return foundCluster{err: err}
 	}

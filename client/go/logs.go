@@ -180,7 +180,7 @@ func (c *Client) sendCreate(ctx context.Context, request *pb.CreateLogRequest) (
 	if answer.Log == nil {
 		return nil, incomplete("log", at)
 	}
-	c.routing.confirm(request.Name, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(request.Name, at, answer.Stamp)
 	return answer, nil
 }
 
@@ -228,7 +228,7 @@ func (c *Client) Logs(ctx context.Context, prefix string, consistency Consistenc
 	return func(yield func(LogInfo, error) bool) {
 		for page := ""; ; {
 			request := &pb.ListLogsRequest{Prefix: prefix, PageToken: page, Consistency: consistency.toWire()}
-			answer, _, err := perform(ctx, c, readCall(prefix, consistency), unary(c, false,
+			answer, _, err := perform(ctx, c, listCall(prefix, consistency), unary(c, false,
 				func(ctx context.Context, stub pb.LogServiceClient) (*pb.ListLogsResponse, error) {
 					return stub.ListLogs(ctx, request)
 				}))
@@ -267,7 +267,7 @@ func (c *Client) TrimLog(ctx context.Context, name string, before uint64, option
 	if err != nil {
 		return 0, err
 	}
-	c.routing.confirm(name, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(name, at, answer.Stamp)
 	return answer.StartOffset, nil
 }
 
@@ -282,7 +282,7 @@ func (c *Client) DeleteLog(ctx context.Context, name string, options ChangeOptio
 	if err != nil {
 		return err
 	}
-	c.routing.confirm(name, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(name, at, answer.Stamp)
 	return nil
 }
 
@@ -304,7 +304,7 @@ func (c *Client) SetReadLevel(
 	if answer.Log == nil {
 		return LogInfo{}, incomplete("log", at)
 	}
-	c.routing.confirm(name, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(name, at, answer.Stamp)
 	return logFromWire(answer.Log), nil
 }
 
@@ -344,7 +344,7 @@ func (c *Client) Fence(ctx context.Context, log string, options FenceOptions) (F
 	if err != nil {
 		return Fenced{}, err
 	}
-	c.routing.confirm(log, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	return Fenced{answer.WriterEpoch, answer.Incarnation, answer.NextOffset, positionFromWire(answer.Position)}, nil
 }
 

@@ -16,6 +16,14 @@ type Position struct{ token string }
 
 func positionFromWire(token []byte) Position { return Position{string(token)} }
 
+// The id of the cluster that made it, which follows the token's version. Empty if the form is unknown.
+func (p Position) cluster() string {
+	if len(p.token) < 17 || p.token[0] != 1 {
+		return ""
+	}
+	return p.token[1:17]
+}
+
 // ParsePosition reads the text form of a position. Nodes check the content when a read uses it.
 func ParsePosition(text string) (Position, error) {
 	token, err := hex.DecodeString(text)

@@ -71,7 +71,7 @@ func (t *Table) deleteStep(ctx context.Context, ack Ack, request *pb.DeleteRowsR
 	if err != nil {
 		return nil, err
 	}
-	t.client.routing.confirm(t.name, at, answer.Stamp)
+	t.client.siteOf(at).routing.confirm(t.name, at, answer.Stamp)
 	if t.session != nil {
 		position := positionFromWire(answer.Position)
 		t.session.observe(t.name, seen{answer.Stamp.GetGroup(), answer.Stamp.GetLogIndex(), answer.Incarnation, position})

@@ -99,6 +99,6 @@ func (c *Client) retain(ctx context.Context, request *pb.SetRetentionRequest) (R
 	if answer.Log == nil {
 		return Retained{}, incomplete("log", at)
 	}
-	c.routing.confirm(request.Name, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(request.Name, at, answer.Stamp)
 	return Retained{logFromWire(answer.Log), answer.FirstKeptOffset}, nil
 }

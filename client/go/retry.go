@@ -28,7 +28,7 @@ func targetOf(err *Error) target {
 	switch {
 	case err.Leader != nil:
 		return targetLeader
-	case err.Kind == ErrResourceExhausted, err.Kind == ErrMirrorBehind:
+	case err.Kind == ErrResourceExhausted, err.Kind == ErrMirrorBehind, err.Kind == ErrReadOnly:
 		// The node works, but has to wait. Another one could not accept its writes.
 		return targetSame
 	default:

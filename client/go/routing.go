@@ -41,11 +41,16 @@ type routing struct {
 	foreign map[endpoint]bool
 	// The configured nodes speak TLS, and so do all others.
 	secure bool
+	// That of all its endpoints.
+	site int
+	// Where the last call that ran out of time would have continued. The guess if there is no other.
+	resumeAt *endpoint
 }
 
 func newRouting(endpoints []endpoint, zone string) *routing {
 	r := &routing{
 		configured: len(endpoints),
+		site:       endpoints[0].site,
 		leaders:    map[string]knownLeader{},
 		foreign:    map[endpoint]bool{},
 		levels:     map[string]ReadLevel{},
@@ -70,7 +75,29 @@ func (r *routing) writer(log string) endpoint {
 	if r.latest != nil {
 		return *r.latest
 	}
+	if r.resumeAt != nil {
+		return *r.resumeAt
+	}
 	return r.replicas.all[0].endpoint
+}
+
+// Sets the node that is tried first while no leader is known.
+func (r *routing) resume(at endpoint) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.resumeAt = &at
+}
+
+// Up to count nodes, chosen at random.
+func (r *routing) sample(count int) []endpoint {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := r.replicas.all
+	var chosen []endpoint
+	for _, at := range rand.Perm(len(all))[:min(count, len(all))] {
+		chosen = append(chosen, all[at].endpoint)
+	}
+	return chosen
 }
 
 // Whether there is a guess at all.
@@ -176,6 +203,7 @@ func (r *routing) learn(log string, hint *Leader) (endpoint, bool) {
 	if err != nil {
 		return endpoint{}, false
 	}
+	leader.site = r.site
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leaders[log].term > hint.Term || r.foreign[leader] {
@@ -220,6 +248,9 @@ func (r *routing) forget(log string, at endpoint) {
 	}
 	if r.latest != nil && *r.latest == at {
 		r.latest = nil
+	}
+	if r.resumeAt != nil && *r.resumeAt == at {
+		r.resumeAt = nil
 	}
 }
 

@@ -144,6 +144,11 @@ func withinSession[T any](
 	own, foreign := session.seen.needs(log)
 	session.mu.Unlock()
 	requested = requested.atLeast(own...)
+	if len(foreign) > 0 && foreign[0].position.cluster() != foreign[len(foreign)-1].position.cluster() {
+		// Nodes would refuse the other site's points once the link has ended. This level includes them all.
+		requested = requested.withLevel(ReadLevel{Level: Linearizable})
+		foreign = nil
+	}
 	required := requested
 	for _, other := range foreign {
 		required = required.atLeast(other.position)

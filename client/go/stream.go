@@ -69,7 +69,7 @@ func (s *appendStream) report(ctx context.Context, event streamEvent) {
 
 // Receives answers until the stream ends. Returns why it did.
 func (s *appendStream) run(ctx context.Context, c *Client) *Error {
-	node, shown, err := c.connections.reach(ctx, s.to)
+	node, shown, err := c.siteOf(s.to).connections.reach(ctx, s.to)
 	if err != nil {
 		return err
 	}

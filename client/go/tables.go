@@ -99,7 +99,7 @@ func (c *Client) SetTableLimits(
 	if answer.Log == nil {
 		return LogInfo{}, incomplete("log", at)
 	}
-	c.routing.confirm(name, at, answer.Stamp)
+	c.siteOf(at).routing.confirm(name, at, answer.Stamp)
 	log := logFromWire(answer.Log)
 	return log, limits.confirmTTL(log)
 }

@@ -73,6 +73,9 @@ func (c *Client) ConsumeTopic(
 	if err := options.complete(); err != nil {
 		return nil, err
 	}
+	if err := c.awaitWriter(ctx, name); err != nil {
+		return nil, err
+	}
 	found, err := c.findTopicDespiteOutage(ctx, name)
 	if err != nil {
 		return nil, err

@@ -15,6 +15,7 @@ import { checkFields } from "./checks.js";
 import { acknowledge, type Acknowledgement, claim, type Claimed, type ClaimOptions } from "./claims.js";
 import * as cursors from "./cursors.js";
 import { invalid } from "./errors.js";
+import { Gateways, type OtherGateway } from "./gateways.js";
 import type { Transport } from "./http.js";
 import * as logs from "./logs.js";
 import { type Freshness, type Page, read, type ReadOptions } from "./read.js";
@@ -32,6 +33,11 @@ import { type Producer, Writer } from "./writer.js";
 export interface Options extends Durability {
   /** From `quorate access token`, or a function that returns it. Without one, the gateway decides. */
   token?: string | (() => string | Promise<string>);
+  /**
+   * Further gateways of the same cluster, or of linked sites. The client turns to the next one when a gateway is down,
+   * can't reach its cluster, or reports that a log is read-only.
+   */
+  otherGateways?: readonly (string | URL | OtherGateway)[];
   /** How long a call may take, retries included. Default: 30 s. */
   timeoutMs?: number;
   /** In place of the global `fetch`. */
@@ -61,22 +67,17 @@ export class Quorate {
   readonly #writers = new Map<string, Writer>();
 
   constructor(url: string | URL, options: Options = {}) {
-    checkFields("the options of a client", options, ["token", "timeoutMs", ...DURABILITY, "fetch"]);
+    checkFields("the options of a client", options, ["token", "timeoutMs", ...DURABILITY, "fetch", "otherGateways"]);
     const { token } = options;
     const timeoutMs = options.timeoutMs ?? 30_000;
     if (typeof timeoutMs !== "number" || !(timeoutMs > 0)) {
       throw invalid(`timeoutMs must be a positive number, not the ${typeof timeoutMs} ${timeoutMs}`);
     }
-    // A page may also name a path of its own origin.
-    if (/^[\w.-]+:\d+(\/|$)/.test(String(url))) {
-      throw invalid(`the gateway's address needs a scheme: http://${String(url)}`);
-    }
     this.#durability = { ...options };
     this.#atomic = new AtomicAppends(this.#durability);
     this.#transport = {
-      url: String(url).replace(/\/+$/, ""),
+      gateways: new Gateways(url, token, options.otherGateways ?? []),
       timeoutMs,
-      token: typeof token === "string" ? () => token : token,
       // Browsers want it to be called without an object.
       fetch: options.fetch ?? ((...request) => fetch(...request)),
     };

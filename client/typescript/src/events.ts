@@ -29,15 +29,16 @@ export async function* serverEvents(transport: Transport, options: Stream): Asyn
   let deadline = Date.now() + transport.timeoutMs;
   for (let attempt = 0; ; attempt++) {
     const resumedAfter = id;
+    const gateway = transport.gateways.choose(path);
     const connection = new Connection(options.signal);
     const watch = <T>(wait: () => Promise<T>): Promise<T> =>
       connection.within(Math.min(SILENCE_MS, deadline - Date.now()), wait).catch((thrown: unknown) => {
-        throw classify(thrown, transport, { method: "GET" });
+        throw classify(thrown, gateway, { method: "GET" });
       });
     let error = failure("UNAVAILABLE", "NONE", "the gateway ended the stream before its first event");
     try {
       const headers = { Accept: "text/event-stream", ...options.headers, ...(id === undefined ? {} : { "Last-Event-ID": id }) };
-      const response = await watch(() => connection.send(transport, { method: "GET", path, headers }));
+      const response = await watch(() => connection.send(transport, gateway, { method: "GET", path, headers }));
       for await (const event of events(response, watch)) {
         if (event.name === "problem") {
           throw new QuorateError(JSON.parse(event.data) as Problem);
@@ -53,7 +54,7 @@ export async function* serverEvents(transport: Transport, options: Stream): Asyn
       if (!(thrown instanceof QuorateError && thrown.problem.retryable)) {
         throw thrown;
       }
-      error = thrown;
+      error = transport.gateways.review(gateway, path, thrown);
     } finally {
       connection.close();
     }

@@ -1,5 +1,6 @@
 import { toJson } from "./checks.js";
 import { failure, inDoubt, invalid, QuorateError, refusal } from "./errors.js";
+import type { Gateway, Gateways } from "./gateways.js";
 import type { Outages } from "./outages.js";
 
 /** Pauses between attempts are a random part of a bound, which doubles from the first to the second. */
@@ -31,9 +32,8 @@ export interface Request {
 
 /** How requests reach the gateway. */
 export interface Transport {
-  url: string;
+  gateways: Gateways;
   timeoutMs: number;
-  token: (() => string | Promise<string>) | undefined;
   fetch: typeof fetch;
   /** Set for the calls of a worker. */
   outages?: Outages;
@@ -54,14 +54,15 @@ export async function call<T>(
   let refusal: QuorateError | undefined;
   try {
     for (let attempt = 0; ; attempt++) {
+      const gateway = transport.gateways.choose(request.path);
       const connection = new Connection(request.signal);
       try {
         return await connection.within(Math.min(deadline - Date.now(), ATTEMPT_MS + waitMs), async () =>
-          read(await connection.send(transport, request), connection),
+          read(await connection.send(transport, gateway, request), connection),
         );
       } catch (thrown) {
         request.signal?.throwIfAborted();
-        let error = classify(thrown, transport, request);
+        let error = transport.gateways.review(gateway, request.path, classify(thrown, gateway, request));
         if (thrown instanceof QuorateError) {
           refusal = thrown;
         } else if (refusal !== undefined) {
@@ -117,16 +118,16 @@ export class Connection {
   }
 
   /** Returns a successful response, and throws the error in any other. */
-  async send(transport: Transport, request: Omit<Request, "repeatable">): Promise<Response> {
+  async send(transport: Transport, gateway: Gateway, request: Omit<Request, "repeatable">): Promise<Response> {
     // Browsers drop this header. It tells the gateway that DNS rebinding is not a concern.
     const headers: Record<string, string> = { "Sec-Quorate-Client": "typescript", ...request.headers };
-    if (transport.token !== undefined) {
-      headers["Authorization"] = `Bearer ${(await transport.token()).trim()}`;
+    if (gateway.token !== undefined) {
+      headers["Authorization"] = `Bearer ${(await gateway.token()).trim()}`;
     }
     const { signal } = this.#controller;
     signal.throwIfAborted();
     const { method, path, body = null } = request;
-    const response = await transport.fetch(transport.url + path, { method, headers, body, signal, cache: "no-store" });
+    const response = await transport.fetch(gateway.url + path, { method, headers, body, signal, cache: "no-store" });
     if (!response.ok) {
       throw await refusal(response);
     }
@@ -197,7 +198,7 @@ export function query(values: Values): string {
 }
 
 /** What an attempt that failed says about the request. */
-export function classify(thrown: unknown, transport: Transport, request: Pick<Request, "method" | "readOnly">): QuorateError {
+export function classify(thrown: unknown, gateway: Gateway, request: Pick<Request, "method" | "readOnly">): QuorateError {
   if (thrown instanceof QuorateError) {
     return thrown;
   }
@@ -210,7 +211,7 @@ export function classify(thrown: unknown, transport: Transport, request: Pick<Re
   const why = cause instanceof Error ? cause.message : String(cause);
   const error = failure("UNAVAILABLE", effect, `the gateway can't be reached: ${why}`, thrown);
   // A browser says the same about a gateway that is down and one that refuses the page.
-  if (typeof location === "undefined" || new URL(transport.url, location.href).origin === location.origin) {
+  if (typeof location === "undefined" || new URL(gateway.url, location.href).origin === location.origin) {
     return error;
   }
   const advice = `if it runs, start it with --allow-origin ${location.origin}`;

@@ -48,3 +48,4 @@ export type { ConsumerGroup, Partition, Topic, Topics, TopicSettings, TopicSumma
 export type { Worker } from "./worker.js";
 export type { WorkerOptions } from "./worker-options.js";
 export type { Producer } from "./writer.js";
+export type { OtherGateway } from "./gateways.js";
