@@ -7,7 +7,8 @@ use quorate_proto::v1::{self as wire, ReadHeader};
 use crate::errors::{Error, ErrorKind, Result};
 
 /// A point in one log that is valid at every site, whereas a [`Position`](crate::Position) is valid
-/// in one cluster. Every append and every read has one. Pass it to a later read of the same log
+/// only in its cluster and those linked to it. Every append and every read has one. Pass it to a
+/// later read of the same log
 /// ([`Consistency::bookmark`](crate::Consistency::bookmark)), and the answer includes the log up to
 /// that point. The text form is `INCARNATION:OFFSET`.
 ///

@@ -14,6 +14,9 @@ use crate::{
     transport::{Endpoint, Transport},
 };
 
+/// A silent node delays the start of a consumer by no more than this.
+const DESCRIBE_WITHIN: Duration = Duration::from_secs(1);
+
 impl Client {
     pub(crate) async fn send_claim(
         &self,
@@ -51,13 +54,29 @@ impl Client {
         self.call(call, attempt).await
     }
 
+    /// A new cursor meets no refusal at a mirror, so a list with the endpoints of both sites has to
+    /// be sorted before.
+    async fn sort_if_mirrored(&self, log: &str) {
+        let is_unsorted = || self.shared.sites.get().is_none() && self.pinned().is_none();
+        let Some(sorting) = self.shared.sorting.as_ref().filter(|_| is_unsorted()) else { return };
+        let client = self.with_timeout(self.timeout().min(DESCRIBE_WITHIN));
+        // The claim reports any failure.
+        let described = client.describe_log(log, &Consistency::eventual()).await;
+        if described.is_ok_and(|(info, _)| !info.mirror.is_empty()) {
+            while is_unsorted() && sorting.check(&self.shared) {
+                runtime::sleep(super::CHECK_MOVE).await;
+            }
+        }
+    }
+
     /// Waits, without a time limit, until one of the client's sites writes `log`. A client that has
-    /// one site and doesn't [wait for a switch](crate::ClientBuilder::wait_for_switch) returns at once.
+    /// one site and doesn't [wait for a switch](crate::ClientBuilder::wait_for_switch) does not wait.
     ///
     /// # Errors
     /// [`LogRecreated`](ErrorKind::LogRecreated) after a
     /// [forced promotion](crate::ClientBuilder::follow_promotions).
     pub async fn await_writing_site(&self, log: &str) -> Result<()> {
+        self.sort_if_mirrored(log).await;
         loop {
             match self.writing_site(log).await {
                 Err(error) if error.is_retryable() => runtime::sleep(super::CHECK_MOVE).await,

@@ -197,8 +197,8 @@ export function query(values: Values): string {
   return text === "" ? "" : `?${text}`;
 }
 
-/** What an attempt that failed says about the request. */
-export function classify(thrown: unknown, gateway: Gateway, request: Pick<Request, "method" | "readOnly">): QuorateError {
+/** What an attempt that failed says about the request. `gateway` is left out if it has begun to answer. */
+export function classify(thrown: unknown, gateway: Gateway | undefined, request: Pick<Request, "method" | "readOnly">): QuorateError {
   if (thrown instanceof QuorateError) {
     return thrown;
   }
@@ -211,7 +211,7 @@ export function classify(thrown: unknown, gateway: Gateway, request: Pick<Reques
   const why = cause instanceof Error ? cause.message : String(cause);
   const error = failure("UNAVAILABLE", effect, `the gateway can't be reached: ${why}`, thrown);
   // A browser says the same about a gateway that is down and one that refuses the page.
-  if (typeof location === "undefined" || new URL(gateway.url, location.href).origin === location.origin) {
+  if (gateway === undefined || typeof location === "undefined" || new URL(gateway.url, location.href).origin === location.origin) {
     return error;
   }
   const advice = `if it runs, start it with --allow-origin ${location.origin}`;

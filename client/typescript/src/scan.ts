@@ -49,7 +49,7 @@ export async function* scan(transport: Transport, table: string, options: ScanOp
       throw failure("UNAVAILABLE", "NONE", "the table changed between two pages of a scan; scan again, or upgrade the gateway");
     }
     if ("connection" in answer) {
-      yield* streamed(transport, request, answer);
+      yield* streamed(request, answer);
       return;
     }
     yield* answer.rows.map(decodeRow);
@@ -75,7 +75,7 @@ async function open(response: Response, connection: Connection): Promise<Stream 
 }
 
 /** Only one node holds the state, so a broken stream is not resumed. */
-async function* streamed(transport: Transport, request: Request, { response, connection }: Stream): AsyncGenerator<Row, void, void> {
+async function* streamed(request: Request, { response, connection }: Stream): AsyncGenerator<Row, void, void> {
   const { signal } = request;
   const close = (): void => { connection.close(); };
   signal?.addEventListener("abort", close);
@@ -93,7 +93,7 @@ async function* streamed(transport: Transport, request: Request, { response, con
     throw failure("UNAVAILABLE", "NONE", "the scan broke before its last row; scan again");
   } catch (thrown) {
     signal?.throwIfAborted();
-    throw classify(thrown, transport, request);
+    throw classify(thrown, undefined, request);
   } finally {
     signal?.removeEventListener("abort", close);
     close();

@@ -266,7 +266,8 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
             "raise the limit, or set trim_acknowledged, with PATCH /v1/logs/NAME; or trim the log"
         }
         K::ReadOnly => {
-            "if GET /v1/logs/NAME shows a mirror, write at the source site; if it shows copying, wait \
+            "if GET /v1/logs/NAME shows a mirror, write at the source site, or give the gateway \
+             --other-site; if it shows copying, wait \
              until the restore is finished"
         }
         K::MirrorBehind => "try again; if it persists, quorate mirror status shows why",

@@ -153,7 +153,9 @@ fn one_list_of_endpoints_may_have_both_sites_and_one_site_names_the_other() {
     eu.ok(&["log", "create", "a"]);
     let _runner = us.mirror("dr", &eu, "a");
     let both = format!("{},{}", us.address(1), eu.address(1));
-    us.ok(&["fence", "a", "--endpoints", &both]);
+    assert!(us.quorate_with(&["append", "a", "--endpoints", &both], b"job\n").status.success());
+    us.ok(&["consume", "a", "--cursor", "c", "--limit", "1", "--endpoints", &both]);
+    eu.ok(&["cursor", "show", "a", "c"]);
     let refusal = us.fails(&["fence", "a"], 1);
     assert!(refusal.contains("The other site is cluster "), "{refusal}");
 }
