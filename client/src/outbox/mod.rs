@@ -272,7 +272,8 @@ impl Outbox {
     #[must_use]
     pub fn since_progress(&self) -> Option<Duration> {
         let OutboxBuilder { client, log, .. } = &self.shared.settings;
-        client.shared.transport.since_progress(&client.writer(log))
+        let leader = client.writer(log);
+        client.shared.transport_to(&leader).since_progress(&leader)
     }
 
     /// Returns how much is staged and delivered, and what delivery is waiting for.

@@ -253,7 +253,8 @@ impl Run<'_> {
 
     /// Whether the latest attempts could connect to no node.
     fn is_offline(&self) -> bool {
-        self.waits.unreached().len() >= self.client.endpoints().len()
+        let nodes: usize = self.client.each_site().iter().map(|site| site.endpoints().len()).sum();
+        self.waits.unreached().len() >= nodes
     }
 
     /// Waits as long as each `--timeout` brings progress. Without that option, it doesn't wait for a
