@@ -41,7 +41,7 @@ use quorate_kit::{
 use crate::args::{Cli, Command, ConfigCommand, DrillArgs, DrillCommand, TopicArgs, TopicCommand};
 
 /// The subcommands that are printed without the options of a cluster.
-const WITHOUT_CLUSTER: [&str; 10] = [
+const WITHOUT_CLUSTER: [&str; 11] = [
     "archive accept-gap",
     "archive status",
     "archive verify",
