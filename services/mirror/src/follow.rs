@@ -4,6 +4,8 @@
 //! The copy takes a higher term first, so nothing is copied until its surplus is saved and the source
 //! has taken that term too.
 
+use std::{collections::BTreeMap, ops::Range};
+
 use futures::future::try_join;
 use quorate_client::copy::{Change, CreateLink, FollowPeer, LinkRole};
 
@@ -20,6 +22,8 @@ use crate::{
 pub struct Surplus {
     /// What only the copy has.
     pub loss: Loss,
+    /// The copy's records before the start of the source's logs. The next runner trims them.
+    pub trimmed: BTreeMap<String, Range<u64>>,
     /// The source's logs get new incarnations, because it has gone back in time and uses offsets again.
     pub forks_source: bool,
     /// The bound on loss that is switched off, or 0.
@@ -30,13 +34,19 @@ struct Plan {
     copy: Site,
     source: Site,
     measured: Measured,
+    trimmed: BTreeMap<String, Range<u64>>,
     forks_source: bool,
 }
 
 impl Plan {
     fn surplus(self) -> Surplus {
         let max_loss_ms = self.copy.rows[0].max_loss_ms;
-        Surplus { loss: self.measured.loss, forks_source: self.forks_source, max_loss_ms }
+        Surplus {
+            loss: self.measured.loss,
+            trimmed: self.trimmed,
+            forks_source: self.forks_source,
+            max_loss_ms,
+        }
     }
 }
 
@@ -126,15 +136,21 @@ impl Mirror {
                 source.address()
             )));
         }
+        let mut trimmed = BTreeMap::new();
         for fork in &mut forks {
             fork.next_offset = fork.next_offset.min(new_logs[&fork.log].next_offset);
+            let old = &old_logs[&fork.log];
+            let end = new_logs[&fork.log].start_offset.min(fork.next_offset).min(old.next_offset);
+            if old.start_offset < end {
+                trimmed.insert(fork.log.clone(), old.start_offset..end);
+            }
         }
         let (logs, deletions) = compare(&old_logs, forks.clone(), Vec::new());
         let topics = LostTopic::all(&logs, &old_logs, &new_logs, &forks);
         let loss =
             Loss { term: copy.term(), sealed: true, logs, deletions, topics, ..Loss::default() };
         let measured = Measured { loss, logs: old_logs, lowered };
-        Ok(Some(Plan { copy, source, measured, forks_source }))
+        Ok(Some(Plan { copy, source, measured, trimmed, forks_source }))
     }
 }
 

@@ -184,9 +184,10 @@ impl Packer {
 
     /// The number of a source log's records that the target lacks.
     pub fn lacks(&self, log: &LogInfo) -> u64 {
-        let end = self.known.get(&log.name).and_then(|known| common_end(known, log));
-        let from = end.unwrap_or(0).max(log.start_offset);
-        log.next_offset.saturating_sub(from)
+        let common = self.known.get(&log.name).and_then(|known| {
+            Some(common_end(known, log)?.saturating_sub(known.start_offset.max(log.start_offset)))
+        });
+        (log.next_offset - log.start_offset).saturating_sub(common.unwrap_or(0))
     }
 
     /// Takes the next changes of a cut.

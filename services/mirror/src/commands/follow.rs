@@ -26,6 +26,10 @@ pub async fn run(args: &RejoinArgs, global: &Global, output: Output) -> Result<(
         document["name"] = json!(args.link.name);
         document["following"] = json!(is_done || surplus.is_none());
         document["new_incarnations"] = json!(surplus.is_some_and(|surplus| surplus.forks_source));
+        let trimmed = surplus.into_iter().flat_map(|surplus| &surplus.trimmed);
+        document["trimmed"] = trimmed
+            .map(|(log, at)| json!({"log": log, "from_offset": at.start, "to_offset": at.end}))
+            .collect();
         output.answer(&document, || match surplus {
             None => "This site follows that source already. Nothing was changed.\n".to_owned(),
             Some(surplus) => {
@@ -54,6 +58,13 @@ pub async fn run(args: &RejoinArgs, global: &Global, output: Output) -> Result<(
 
 fn consequences(args: &RejoinArgs, surplus: &Surplus, is_done: bool) -> String {
     let mut text = String::new();
+    if !surplus.trimmed.is_empty() {
+        text += "The source has trimmed these records, or was restored without them. They are not saved, \
+                 and its runner trims them here too. To keep them, archive them before it starts:\n";
+    }
+    for (log, offsets) in &surplus.trimmed {
+        text += &format!("  {log}: offsets {} to {}\n", offsets.start, offsets.end - 1);
+    }
     if surplus.forks_source {
         text += "The source has gone back in time. Following it gives its logs new incarnations, so \
                  its applications have to be restarted.\n";

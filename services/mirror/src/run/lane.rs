@@ -183,6 +183,8 @@ impl Lane<'_> {
             self.run.past.advance(point).await;
         }
         let batches = response.changes.iter().flat_map(|change| &change.batches);
+        let refills = response.changes.iter().flat_map(|change| &change.refill);
+        let batches = batches.chain(refills.flat_map(|refill| &refill.earlier));
         let records: u64 = batches.map(|batch| u64::from(batch.count)).sum();
         let mut requests = self.packer.add(response.changes);
         let missing = &self.run.target.missing_groups;
