@@ -205,8 +205,12 @@ async fn describe_unless_cut_off(client: &Client, log: &str) -> Result<LogInfo> 
     let (newest, any) = (Consistency::linearizable(), Consistency::eventual());
     let link = async {
         crate::runtime::sleep(PROOF_WAIT).await;
+        // Endpoints of both sites may lead to the writer.
+        client.sort_if_mirrored(log).await;
         match client.describe_log(log, &any).await {
-            Ok((info, _)) if !info.mirror.is_empty() => info.mirror,
+            // The log may only be between two sites.
+            _ if client.follows_sites() => std::future::pending::<String>().await,
+            Ok((info, _)) if !info.mirror.is_empty() => describe_link(client, &info.mirror).await,
             // The linearizable call reports any failure.
             _ => std::future::pending::<String>().await,
         }
@@ -214,10 +218,19 @@ async fn describe_unless_cut_off(client: &Client, log: &str) -> Result<LogInfo> 
     tokio::select! {
         biased;
         described = client.describe_log(log, &newest) => Ok(described?.0),
-        // The log may only be between two sites.
-        link = link, if !client.follows_sites() => {
-            let message = format!("log {log:?} is a read-only copy here, through link {link:?}");
+        link = link => {
+            let message = format!("log {log:?} is a read-only copy here, through {link}");
             Err(Error::of(ErrorKind::ReadOnly, message))
         }
+    }
+}
+
+/// The link's name, and its other site if a node reports that in time.
+async fn describe_link(client: &Client, name: &str) -> String {
+    let answer = client.with_timeout(PROOF_WAIT).who_am_i().await;
+    let link = answer.into_iter().flat_map(|answer| answer.links).find(|link| link.name == name);
+    match link.and_then(|link| uuid::Uuid::from_slice(&link.peer_cluster_id).ok()) {
+        Some(peer) => format!("link {name:?}. The other site is cluster {peer}"),
+        None => format!("link {name:?}"),
     }
 }

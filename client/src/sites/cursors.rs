@@ -56,7 +56,7 @@ impl Client {
 
     /// A new cursor meets no refusal at a mirror, so a list with the endpoints of both sites has to
     /// be sorted before.
-    async fn sort_if_mirrored(&self, log: &str) {
+    pub(crate) async fn sort_if_mirrored(&self, log: &str) {
         let is_unsorted = || self.shared.sites.get().is_none() && self.pinned().is_none();
         let Some(sorting) = self.shared.sorting.as_ref().filter(|_| is_unsorted()) else { return };
         let client = self.with_timeout(self.timeout().min(DESCRIBE_WITHIN));
