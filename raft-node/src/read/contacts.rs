@@ -24,12 +24,17 @@ const RENEWALS: u64 = 4;
 /// The longest time between two renewals.
 const RENEWAL_MS: u64 = 15_000;
 
+/// After its start, a node may apply old confirmations for this long. A wrong wall clock has no
+/// effect on later ones.
+const REPLAY_MS: u64 = 30_000;
+
 /// A group, and the generation of one of its links.
 pub type SourceId = (GroupId, u64);
 
 /// The contacts of all links of a node.
 pub struct Contacts {
     clock: Arc<dyn Clock>,
+    started: BootInstant,
     links: Mutex<BTreeMap<SourceId, Watched>>,
 }
 
@@ -38,6 +43,12 @@ struct Watched {
     heard: Option<BootInstant>,
     token_expires_ms: u64,
     stored: Option<Stored>,
+}
+
+impl Watched {
+    fn new(since: BootInstant) -> Self {
+        Self { since, heard: None, token_expires_ms: 0, stored: None }
+    }
 }
 
 /// The group's row about the contact, with its age when this node first saw it.
@@ -50,15 +61,14 @@ struct Stored {
 impl Contacts {
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, links: Mutex::default() }
+        Self { started: clock.boot(), clock, links: Mutex::default() }
     }
 
     /// Notes a runner's report that it reaches the mirror.
     pub fn report(&self, source: SourceId, token_expires_ms: u64) {
         let now = self.clock.boot();
         let mut links = self.links.lock();
-        let new = Watched { since: now, heard: None, token_expires_ms, stored: None };
-        let watched = links.entry(source).or_insert(new);
+        let watched = links.entry(source).or_insert_with(|| Watched::new(now));
         watched.heard = Some(now);
         watched.token_expires_ms = token_expires_ms;
     }
@@ -85,22 +95,23 @@ impl Contacts {
         let mut links = self.links.lock();
         let now = self.clock.boot();
         let ms_since = |earlier: BootInstant| now.since(earlier).as_millis() as u64;
-        let watched = links.entry((group, link.generation)).or_insert_with(|| {
-            // Only the wall clock knows for how long this node was down.
-            let wall = TimestampMs(self.clock.wall_ms());
-            let stored = row.map(|contact| Stored {
-                contact,
-                seen: now,
-                age_ms: view.age_at(contact.at, wall),
-            });
-            Watched { since: now, heard: None, token_expires_ms: 0, stored }
-        });
+        let source = (group, link.generation);
+        let is_new = !links.contains_key(&source);
+        let watched = links.entry(source).or_insert_with(|| Watched::new(now));
         let age_in_view = |contact: Contact| view.moment().ms_since(contact.at);
         if watched.stored.as_ref().map(|stored| stored.contact) != row {
-            watched.stored =
-                row.map(|contact| Stored { contact, seen: now, age_ms: age_in_view(contact) });
-            if row.is_some_and(|contact| contact.confirmed_in.is_some()) {
-                watched.heard = Some(now);
+            watched.stored = None;
+            if let Some(contact) = row {
+                // Only the wall clock knows the age of what a starting replica finds or replays.
+                let by_wall_ms = view.age_at(contact.at, TimestampMs(self.clock.wall_ms()));
+                let uptime_ms = ms_since(self.started);
+                let is_replayed = uptime_ms < by_wall_ms.min(REPLAY_MS) && watched.heard.is_none();
+                let is_old = is_new || is_replayed;
+                let age_ms = if is_old { by_wall_ms } else { age_in_view(contact) };
+                watched.stored = Some(Stored { contact, seen: now, age_ms });
+                if !is_old && contact.confirmed_in.is_some() {
+                    watched.heard = Some(now);
+                }
             }
         }
         let bound = watched.stored.as_ref().filter(|_| link.limits.max_loss_ms > 0);

@@ -75,6 +75,7 @@ fn an_idle_source_stays_stopped_through_a_split_and_a_restart() {
         site.cluster.start_node(1);
         site.ok(&["log", "list", "--timeout", "60s"]);
     }
+    has(&link(&eu)["attention"].to_string(), "Appends are refused");
     eu.wait("the refusal", |eu| {
         let output = eu.quorate_with(&["append", "a", "--timeout", "1s"], b"refused\n");
         assert!(!output.status.success());

@@ -108,7 +108,7 @@ fn expiring(link: &Link) -> Option<String> {
 fn last_contact(contact: LinkContact) -> String {
     match contact.none_yet {
         true => format!("none in {}", time(contact.silent_ms)),
-        false => format!("{} ago", time(contact.silent_ms)),
+        false => format!("{} ago", time(contact.silent_ms.max(1))),
     }
 }
 
