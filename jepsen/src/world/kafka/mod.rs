@@ -155,7 +155,7 @@ impl Gateways {
         if self.site.is_secured() {
             let certificate = credentials::certificate(&self.site);
             let key = certificate.with_extension("key");
-            command.arg("--require-token");
+            command.arg("--require-token").arg("--kafka-ca").arg(self.site.own("ca.pem"));
             command.arg("--kafka-certificate").arg(&certificate).arg("--kafka-key").arg(&key);
         }
         Ok(command)
