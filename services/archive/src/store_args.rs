@@ -133,11 +133,16 @@ impl StoreArgs {
     }
 
     fn run_with(&self, archive: &Archive, patterns: &[String]) -> String {
+        at_its_cluster(archive, &self.run_arguments(archive, patterns))
+    }
+
+    /// What follows `quorate` in the command that continues an archive with these patterns.
+    pub(crate) fn run_arguments(&self, archive: &Archive, patterns: &[String]) -> String {
         let words = ["archive", "run", "--to", archive.location()].map(str::to_owned);
         let logs = patterns.iter().map(|pattern| format!("--logs={pattern}"));
         let excluded = archive.manifest().excluded.iter();
         let logs = logs.chain(excluded.map(|pattern| format!("--exclude={pattern}")));
-        at_its_cluster(archive, &shell::command(words.into_iter().chain(logs).chain(self.words())))
+        shell::command(words.into_iter().chain(logs).chain(self.words()))
     }
 }
 

@@ -27,12 +27,15 @@ use quorate_kit::{
     output::{Output, moment, units},
     shell,
 };
-use quorate_proto::groups::name_groups;
+use quorate_proto::{groups::name_groups, route::AUDIT_LOG};
 use serde::Serialize;
 use serde_json::json;
 
 use self::restore::Plan;
 use crate::store_args::{StoreArgs, failure, printable};
+
+/// An archive knows only its cluster's id, and the default profile may lead to any other.
+const AT_ITS_CLUSTER: &str = "quorate --profile PROFILE --no-env";
 
 /// Without `--max-age`, an archive gets a warning once it has missed a nightly run.
 const OLD: Duration = Duration::from_secs(36 * 3600);
@@ -144,7 +147,7 @@ impl<'a> Drill<'a> {
             }
             self.check_completeness(&plan, &point);
             self.check_principals(&point);
-            self.check_limits();
+            self.check_limits(&point);
             Ok(())
         })
     }
@@ -193,6 +196,12 @@ impl<'a> Drill<'a> {
         let verify = self.command("verify");
         let report = &mut self.report;
         report.begin("completeness");
+        let names: Vec<&str> = point.logs().map(|log| log.info.name.as_str()).collect();
+        if let Some(patterns) =
+            crate::coverage::unmatched(&self.archive.manifest().patterns, &names)
+        {
+            report.warn(format!("the archive has no log that matches {patterns}")).fix(&status);
+        }
         for damage in &plan.damage {
             report.warn(format!("{} is damaged: {}", damage.object, damage.problem)).fix(&verify);
         }
@@ -228,29 +237,40 @@ impl<'a> Drill<'a> {
     fn check_principals(&mut self, point: &Point) {
         self.report.begin("principals");
         let header = point.header();
-        let what = if header.lacks_principals {
-            "the archiver may not read the principals, so applications could not use a restored cluster"
+        if header.lacks_principals {
+            let what =
+                "the archiver may not read the principals, so a restored cluster would lack them";
+            let grant = format!("{AT_ITS_CLUSTER} access add ARCHIVER --allow read:{AUDIT_LOG}");
+            self.report.warn(what).fix(grant);
         } else if !header.has_tokens && !point.principals().iter().all(is_operator) {
-            "the archive has no tokens, so each application would need a new one. To archive their \
-             hashes, add --tokens to the archiver's options"
-        } else {
-            return;
-        };
-        let status = self.command("status");
-        self.report.warn(what).fix(status);
+            let what = "the archive has no tokens, so each application would need a new one. To \
+                        archive their hashes, restart the archiver with --tokens:";
+            let run = self.archiver(true);
+            self.report.warn(what).fix(run);
+        }
     }
 
-    fn check_limits(&mut self) {
+    /// The command that continues the archive.
+    fn archiver(&self, with_tokens: bool) -> String {
+        let arguments =
+            self.args.store.run_arguments(&self.archive, &self.archive.manifest().patterns);
+        let tokens = if with_tokens { " --tokens" } else { "" };
+        printable(&format!("{AT_ITS_CLUSTER} {arguments}{tokens}"))
+    }
+
+    fn check_limits(&mut self, point: &Point) {
         let status = self.command("status");
         self.report.begin("age");
         let age = Duration::from_millis(self.figures.age_ms.unwrap_or_default());
         let what = format!("the recovery point is {} old", units::duration(age));
-        let run = self.args.store.run_command(&self.archive);
+        let run = self.archiver(point.header().has_tokens);
         if let Some(limit) = self.args.max_age.filter(|limit| age > *limit) {
             let limit = units::duration(limit);
-            self.report.fail(format!("{what}, and --max-age is {limit}; run {run}")).fix(status);
+            self.report
+                .fail(format!("{what}, and --max-age is {limit}. If no archiver runs:"))
+                .fix(run);
         } else if self.args.max_age.is_none() && age > OLD {
-            self.report.warn(format!("{what}; run {run}")).fix(status);
+            self.report.warn(format!("{what}. If no archiver runs:")).fix(run);
         } else if self.figures.recovery_point_ms > Some(units::now_ms() + CLOCK_TOLERANCE_MS) {
             let what =
                 "the recovery point is in the future, so its age is unknown; check the clocks";

@@ -193,7 +193,8 @@ impl Checks<'_> {
             return Ok(());
         }
         let Some(all) = if_allowed(inventory::read(source.site, &everything).await)? else {
-            return self.unchecked(report, source, "'read:*'").await;
+            self.unchecked(report, source, "read:*");
+            return Ok(());
         };
         let mut left = BTreeMap::<&str, BTreeSet<&str>>::new();
         for (name, log) in &all {

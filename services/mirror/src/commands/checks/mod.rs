@@ -116,20 +116,20 @@ impl Checks<'_> {
     }
 
     /// Reports that the caller lacks a permission for the current check.
-    async fn unchecked(&self, report: &mut Report, side: &Side<'_>, rule: &str) -> Result<()> {
-        let caller = side.site.client.who_am_i().await?.name;
+    /// It advises no grant, because the caller is often the runner, which should stay narrow.
+    fn unchecked(&self, report: &mut Report, side: &Side<'_>, rule: &str) {
         let address = side.site.address();
         let what = format!(
-            "not checked, because {caller} lacks {rule} at {address}. As an administrator there:"
+            "not checked without the permission {rule} at {address}. With profiles that have it:"
         );
-        let grant = format!("quorate access add --allow {rule} {}", shell::operand(&caller));
-        self.harm(report, what).fix(Target::placeholder("ADMIN_PROFILE").qualify(&grant));
-        Ok(())
+        let from = if self.source.is_some() { "--from OTHER_PROFILE " } else { "" };
+        let drill = format!("quorate drill link {from}{}", shell::operand(&side.site.name));
+        self.harm(report, what).fix(Target::placeholder("PROFILE").qualify(&drill));
     }
 
     async fn run(&self) -> Result<Outcome> {
         let mut report = Report::default();
-        self.health(&mut report).await?;
+        self.health(&mut report);
         // A switch catches up and extends the link itself, and a promotion shows both itself.
         if let Purpose::Drill { max_age } = self.purpose {
             self.age(&mut report, max_age);
@@ -139,7 +139,7 @@ impl Checks<'_> {
         self.atomic_appends(&mut report);
         self.groups(&mut report).await?;
         self.cursors(&mut report);
-        self.principals(&mut report).await?;
+        self.principals(&mut report).await;
         self.format_level(&mut report);
         self.archive_reads(&mut report).await;
         self.space(&mut report);

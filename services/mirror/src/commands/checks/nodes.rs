@@ -12,7 +12,7 @@ use quorate_kit::{
 use quorate_proto::alarms;
 
 use super::{super::time, Checks, Side};
-use crate::{Result, Role, site::Site};
+use crate::{Role, site::Site};
 
 /// A node that is down must not hold up a switch for long.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -105,11 +105,11 @@ impl Nodes {
 }
 
 impl Checks<'_> {
-    pub(super) async fn health(&self, report: &mut Report) -> Result<()> {
+    pub(super) fn health(&self, report: &mut Report) {
         report.begin("health");
         let mirror = &self.mirror;
         if mirror.nodes.is_hidden {
-            self.unchecked(report, mirror, "observe").await?;
+            self.unchecked(report, mirror, "observe");
         }
         if !mirror.nodes.silent.is_empty() {
             let what =
@@ -127,7 +127,7 @@ impl Checks<'_> {
             }
         }
         if !self.is_drill() {
-            return Ok(());
+            return;
         }
         if mirror.link.groups.iter().any(|row| row.diverged) {
             let what = "the source has gone back in time, so the mirror has stopped following it";
@@ -143,7 +143,6 @@ impl Checks<'_> {
             let what = "a change of the writing site is unfinished; repeat its command";
             report.fail(what).fix(self.original().command("mirror status"));
         }
-        Ok(())
     }
 
     /// Whether some groups of the source were sealed for the mirror.

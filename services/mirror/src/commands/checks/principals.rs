@@ -71,11 +71,11 @@ fn find<'a>(table: &'a GetAccessResponse, name: &str) -> Option<&'a Principal> {
 }
 
 impl Checks<'_> {
-    pub(super) async fn principals(&self, report: &mut Report) -> Result<()> {
+    pub(super) async fn principals(&self, report: &mut Report) {
         report.begin("principals");
         let mirror = &self.mirror;
         let Some(ours) = &mirror.principals else {
-            return self.unchecked(report, mirror, "access").await;
+            return self.unchecked(report, mirror, "access");
         };
         for side in self.source.iter().chain([mirror]) {
             expiring_runners(report, side);
@@ -87,15 +87,15 @@ impl Checks<'_> {
                 let add = mirror.command(format!("access add app --allow {}", shell::word(&rule)));
                 report.warn("only administrators may append at the mirror").fix(add);
             }
-            return Ok(());
+            return;
         };
         if !is_closed(ours) {
             let what = "the source checks permissions, but the mirror is open to everybody";
             report.warn(what).fix(mirror.command("access list"));
-            return Ok(());
+            return;
         }
         let Some(theirs) = &source.principals else {
-            return self.unchecked(report, source, "access").await;
+            return self.unchecked(report, source, "access");
         };
         let plan = self.revocations(report, source).await;
         let mut is_writer_refused = false;
@@ -134,7 +134,6 @@ impl Checks<'_> {
             let what = "no application may append at the mirror: it lacks their principals";
             report.fail(what).fix(self.with_source("access copy"));
         }
-        Ok(())
     }
 
     fn tokens(&self, report: &mut Report, [theirs, ours]: [&Principal; 2], copy: &str) {

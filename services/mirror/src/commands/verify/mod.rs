@@ -66,6 +66,14 @@ struct Difference {
     what: String,
 }
 
+impl Difference {
+    /// What must be the same in each pass. Offsets may move meanwhile.
+    fn identity(&self) -> [String; 2] {
+        let has_offsets = matches!(self.kind, "records" | "rows" | "cursor");
+        [self.log.clone(), if has_offsets { self.kind.to_owned() } else { self.what.clone() }]
+    }
+}
+
 #[derive(Default)]
 struct Comparison {
     logs: u64,
@@ -119,9 +127,13 @@ impl Verifier<'_> {
             }
             let logs = found.suspected.iter().map(|it| it.log.clone()).collect();
             let again = self.pass(Some(&logs)).await?;
-            let repeated: BTreeSet<_> =
-                again.suspected.iter().map(|it| (&it.log, it.kind)).collect();
-            found.suspected.retain(|it| repeated.contains(&(&it.log, it.kind)));
+            let repeated: BTreeSet<_> = again.suspected.iter().map(Difference::identity).collect();
+            found.suspected.retain(|it| repeated.contains(&it.identity()));
+            for difference in again.certain {
+                if found.certain.iter().all(|known| known.log != difference.log) {
+                    found.certain.push(difference);
+                }
+            }
             found.unverified.extend(again.unverified);
         }
         Ok(found)

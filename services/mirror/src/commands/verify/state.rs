@@ -35,7 +35,10 @@ pub(super) fn compare(views: [&Inventory; 3], has_caught_up: bool, found: &mut C
             lag.push(difference(kind, offset, what));
         };
         match (before.zip(after), copy) {
-            (None, _) => note("log", None, "only the mirror has it".into()),
+            (None, _) => {
+                let number = incarnation(copy).unwrap_or_default();
+                note("log", None, format!("only the mirror has it, with incarnation {number}"));
+            }
             (_, None) => note("log", None, "the mirror lacks it".into()),
             (Some((before, after)), Some(copy)) => match common_until(&after.info, &copy.info) {
                 None => note("log", None, "the mirror has another log of this name".into()),
