@@ -44,7 +44,12 @@ impl Tls {
         })?;
         let (client_authorities, revoked) = (global.ca.clone(), args.kafka_crl.clone());
         let files = Files { own: Some(own), authorities, client_authorities, revoked };
-        let renewal = Renewal::open(files).map_err(|why| Failure::usage(why.to_string()))?;
+        let renewal = Renewal::open(files).map_err(|why| {
+            Failure::usage(why.to_string()).advise(
+                "check the files of the --kafka options. If another authority has issued the \
+                 certificate, such as the other site's, name it with --kafka-ca",
+            )
+        })?;
         let unfit = move |own: &Own| {
             (own.unfit_for == Some(Usage::Server) || !own.is_for(&host)).then(|| {
                 format!(

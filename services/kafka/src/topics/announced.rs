@@ -3,19 +3,23 @@
 //! An epoch that is too low is harmless: the client's fetch is fenced, and it asks again. So the
 //! epochs of further partitions come from one quick listing, and are 0 if that fails.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    net::SocketAddr,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use quorate_client::{Consistency, LogInfo};
 use quorate_proto::topics::Mark;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::epochs::NO_EPOCH;
 use crate::call::Call;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
-/// Twice the time after which Java's clients refresh their metadata.
-const WITHDRAWN_FOR: Duration = Duration::from_secs(600);
+/// For one topic. Clients refresh their metadata every few minutes, so these include the old ones.
+const MAX_TOLD: usize = 1000;
 const MAX_REMEMBERED_TOPICS: usize = 100_000;
 
 /// The epochs above 0 of partitions after the first, by the name of the log.
@@ -56,27 +60,29 @@ impl Later {
     }
 }
 
-/// The topics that were announced as forked, and since when they are not.
+/// The topics that were announced as forked, with the connections that were told otherwise since.
 ///
 /// A topic that is created again has epoch 0. Java's clients ignore a partition whose epoch has
-/// fallen, unless they are first told that it has none.
+/// fallen, unless they are first told that it has none. franz-go waits while it is told that, so
+/// each connection is told once.
 #[derive(Default)]
-pub(crate) struct Announced(Mutex<HashMap<String, Option<Instant>>>);
+pub(crate) struct Announced(Mutex<HashMap<String, HashSet<SocketAddr>>>);
 
 impl Announced {
     /// What to announce instead of 0 for the partitions of a topic whose first has `first_epoch`.
-    pub(super) fn unforked(&self, topic: &str, first_epoch: i32) -> i32 {
+    pub(super) fn unforked(&self, topic: &str, first_epoch: i32, peer: SocketAddr) -> i32 {
         let mut topics = self.0.lock();
         if first_epoch > 0 {
             if topics.len() >= MAX_REMEMBERED_TOPICS {
                 topics.clear();
             }
-            topics.insert(topic.to_owned(), None);
-        } else if let Some(since) = topics.get_mut(topic) {
-            if since.get_or_insert_with(Instant::now).elapsed() < WITHDRAWN_FOR {
+            topics.insert(topic.to_owned(), HashSet::new());
+        } else if let Some(told) = topics.get_mut(topic) {
+            if told.len() >= MAX_TOLD {
+                topics.remove(topic);
+            } else if told.insert(peer) {
                 return NO_EPOCH;
             }
-            topics.remove(topic);
         }
         0
     }
@@ -86,11 +92,11 @@ impl Announced {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn an_epoch_is_withdrawn_before_it_falls() {
+    #[test]
+    fn an_epoch_is_withdrawn_once_for_each_connection_before_it_falls() {
         let announced = Announced::default();
-        assert_eq!([0, 7, 0, 0].map(|epoch| announced.unforked("t", epoch)), [0, 0, -1, -1]);
-        tokio::time::advance(WITHDRAWN_FOR).await;
-        assert_eq!(announced.unforked("t", 0), 0);
+        let ask = |epoch, port: u16| announced.unforked("t", epoch, ([127, 0, 0, 1], port).into());
+        assert_eq!([0, 7, 0, 0].map(|epoch| ask(epoch, 1)), [0, 0, NO_EPOCH, 0]);
+        assert_eq!(ask(0, 2), NO_EPOCH);
     }
 }

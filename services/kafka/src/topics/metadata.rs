@@ -193,7 +193,8 @@ fn answer(
     (name, found): Found,
 ) -> MetadataResponseTopic {
     let first_epoch = found.as_ref().ok().map(|topic| topic.first.epochs.current());
-    let unforked = first_epoch.map_or(0, |epoch| call.gateway.announced.unforked(&name, epoch));
+    let unforked =
+        first_epoch.map_or(0, |epoch| call.gateway.announced.unforked(&name, epoch, call.peer));
     let partition = |index: i32| {
         let log = log_name(&name, index);
         let leader = brokers::owner(live, &log).id.into();
