@@ -266,7 +266,7 @@ mod tests {
             voters: vec![1, 2, 3],
             behind: Vec::from_iter((entries > 0).then_some((3, entries))),
         };
-        let table: [(Facts, &[&str]); 20] = [
+        let table: [(Facts, &[&str]); 22] = [
             (Facts::default(), &[]),
             (Facts { groups: vec![group(false, 0)], ..Facts::default() }, &[]),
             (Facts { groups: vec![group(true, 0)], ..Facts::default() }, &["no_leader"]),
