@@ -73,7 +73,7 @@ func (t *Table) Cached(ctx context.Context, options CacheOptions) (*Cache, error
 	if err != nil {
 		return nil, err
 	}
-	eventual := Consistency{Level: Eventual}.atLeast(follower.reached)
+	eventual := Consistency{Level: Eventual, Bookmark: follower.Bookmark()}.atLeast(follower.reached)
 	_, lowest, refusal := t.client.describe(ctx, t.name, eventual)
 	if refusal != nil {
 		follower.Close()

@@ -142,6 +142,7 @@ func withinSession[T any](
 	}
 	session.mu.Lock()
 	own, foreign := session.seen.needs(log)
+	incarnation := session.seen.logs[log].incarnation
 	session.mu.Unlock()
 	requested = requested.atLeast(own...)
 	if len(foreign) > 0 && foreign[0].position.cluster() != foreign[len(foreign)-1].position.cluster() {
@@ -154,6 +155,16 @@ func withinSession[T any](
 		required = required.atLeast(other.position)
 	}
 	answer, header, err := attempt(required)
+	if err != nil && err.Kind == ErrBadPosition && session.client.follows(log) {
+		// The same requirement in a form that a linked site can check. The level includes what was seen in other logs,
+		// and the incarnation shows whether this log has lost records since.
+		required = requested.withLevel(ReadLevel{Level: Linearizable})
+		if required.Bookmark.IsZero() {
+			required.Bookmark.Incarnation = incarnation
+		}
+		foreign = nil
+		answer, header, err = attempt(required)
+	}
 	var deleted []seenLog
 	if err != nil {
 		if err.header != nil {

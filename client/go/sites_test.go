@@ -103,6 +103,15 @@ func TestRealPromotionIsFollowedOnlyByANewClient(t *testing.T) {
 	if kept := eu.at("read", "{a}/in"); kept != "kept\n" {
 		t.Fatalf("the promoted site has %q", kept)
 	}
+	// The fork does not keep a later session from following a planned switch.
+	eu.at("mirror", "rejoin", "dr", "--from", us.profile(), "--save-lost", filepath.Join(us.dir, "lost"))
+	session := us.clientWithSite(eu).NewSession()
+	_, err = session.Append(ctx, "{a}/in", quorate.Text("later"))
+	check(t, err)
+	us.at("mirror", "switch", "dr", "--from", eu.profile())
+	eu.end(0, syscall.SIGKILL)
+	_, _, err = session.DescribeLog(ctx, "{a}/in", quorate.Consistency{})
+	check(t, err)
 }
 
 func TestCallAfterATimeoutBeginsAtAnotherNode(t *testing.T) {

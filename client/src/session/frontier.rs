@@ -116,6 +116,11 @@ impl Frontier {
         Needs { own: own.map(|seen| seen.position.clone()), foreign, linearizable: false }
     }
 
+    /// The incarnation in which `log` was seen last.
+    pub(super) fn incarnation(&self, log: &str) -> Option<u64> {
+        self.logs.get(log).map(|seen| seen.incarnation)
+    }
+
     /// All points. First the newest of each group, which must not be left out.
     pub(super) fn by_weight(&self) -> Vec<(&str, &Seen)> {
         let newest = self.newest.values().map(|(log, seen)| (log.as_str(), seen));

@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 
 use crate::{
     append::{AppendOptions, Appended, IntoBatch},
+    bookmark::Bookmark,
     client::Client,
     consistency::{Consistency, Level},
     errors::{Error, ErrorKind, Result},
@@ -278,6 +279,17 @@ impl<'a> Reading<'a> {
         }
     }
 
+    /// The same requirement in a form that a linked site can check. The level includes what was seen
+    /// in other logs, and the incarnation shows whether this log has lost records since.
+    fn at_any_site(&self, session: &Session) -> Consistency {
+        let required = self.own.clone().with_level(Level::Linearizable);
+        let incarnation = session.seen().incarnation(self.log);
+        match incarnation.filter(|_| required.required_bookmark().is_none()) {
+            Some(incarnation) => required.bookmark(Bookmark { incarnation, next_offset: 0 }),
+            None => required,
+        }
+    }
+
     /// Handles a refusal: `Ok` if the read is worth another attempt with [`Self::required`], else the
     /// error.
     pub(crate) fn refused(&mut self, error: Error) -> BoxFuture<'_, Result<()>> {
@@ -290,6 +302,12 @@ impl<'a> Reading<'a> {
                 let position = Position::from_bytes(position);
                 let (group, incarnation) = (header.group, header.incarnation);
                 session.seen().reached(self.log, Seen { group, log_index, incarnation, position });
+            }
+            if error.kind() == ErrorKind::BadPosition && session.client.follows_sites() {
+                let required = self.at_any_site(session);
+                let is_new = required != self.required;
+                self.required = required;
+                return if is_new { Ok(()) } else { Err(error) };
             }
             if error.kind() != ErrorKind::BadPosition || foreign.is_empty() {
                 return Err(error);

@@ -169,16 +169,15 @@ async fn answer(
         Pending::Submitted(submitted) => {
             let Submitted { group, rules, receiver, deadline, bytes, started, acknowledge } =
                 submitted;
-            let done =
-                deadline.run(context::accept(group, receiver, Append::answer), Effect::Unknown);
+            let done = deadline
+                .run(context::accept(context, group, receiver, Append::answer), Effect::Unknown);
             let done = tokio::select! {
                 biased;
                 done = done => done,
                 () = last_call.over() => Err(ApiError::stopped_waiting()),
             };
             append::count(context, done.as_ref().map(|(_, accepted)| accepted), bytes, started);
-            let done = done
-                .map_err(|error| super::sites::name_writer(context, group, rules.review(error)))?;
+            let done = done.map_err(|error| rules.review(error))?;
             let durable_on = acknowledge.reached(context, group, &done.0, deadline).await?;
             Ok(append::response(context, group, &done, durable_on))
         }

@@ -343,10 +343,8 @@ impl Context {
         let answer = command.answer;
         let rules = GroupRules::of(self, group);
         let receiver = self.submit(group, command)?;
-        let done = deadline.run(accept(group, receiver, answer), Effect::Unknown).await;
-        done.map_err(|error| {
-            super::sites::name_writer(self, group, rules.review(error.in_group(group)))
-        })
+        let done = deadline.run(accept(self, group, receiver, answer), Effect::Unknown).await;
+        done.map_err(|error| rules.review(error.in_group(group)))
     }
 
     /// Where a write took effect, for its answer. `incarnation` is 0 for a write to several logs.
@@ -381,6 +379,7 @@ impl Context {
 /// # Errors
 /// The write's failure, or the state machine's refusal.
 pub async fn accept<A>(
+    context: &Context,
     group: GroupId,
     receiver: oneshot::Receiver<Answer>,
     answer: fn(Accepted) -> Option<A>,
@@ -393,7 +392,12 @@ pub async fn accept<A>(
                 answer(accepted.clone()).expect("apply returns its command's type of answer");
             Ok((outcome, answer))
         }
-        Err(refused) => Err(errors::refused(group, &outcome, refused)),
+        Err(refused) => Err(super::sites::name_writer(
+            context,
+            group,
+            refused,
+            errors::refused(group, &outcome, refused),
+        )),
     }
 }
 

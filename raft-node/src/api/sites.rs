@@ -1,12 +1,12 @@
 //! What applications learn about other sites: the roles of links, and where to write instead.
 
-use quorate_proto::{
-    admin::v1::{LinkRole, LinkStatus},
-    v1::ErrorKind,
-};
+use quorate_proto::admin::v1::{LinkRole, LinkStatus};
 use quorate_state_machine::{
     access::{Logs, Principal},
-    mirror::{Link, Role},
+    copy::LEAP,
+    mirror::Link,
+    outcome::Refused,
+    store::ReadView,
     types::{GroupId, LogName},
 };
 
@@ -51,45 +51,55 @@ fn overlap(one: &Logs, other: &Logs) -> bool {
     }
 }
 
-/// Checks that a linearizable read of `log` includes every position of `cluster`. That holds between
-/// linked sites, unless a promotion has cut the history short.
-pub(super) fn check_position_of(
+/// Checks that `cluster` has the same log, so that a linearizable read here includes its positions.
+pub(super) fn check_linked(
     cluster: [u8; 16],
     group: &Group,
     log: Option<&LogName>,
 ) -> Result<(), ApiError> {
-    let mut links = group.view()?.links()?;
-    links.retain(|link| link.peer == cluster);
-    if links.is_empty() {
-        return Err(ApiError::bad_position("it belongs to another cluster"));
+    let joins =
+        |link: &Link| link.peer == cluster && log.is_some_and(|log| link.key.covers(log.as_str()));
+    let links = group.view()?.links()?;
+    if links.iter().any(joins) {
+        return Ok(());
     }
-    if links.iter().any(|link| link.forced && log.is_none_or(|log| link.key.covers(log.as_str()))) {
-        return Err(ApiError::bad_position(
-            "it belongs to the other site, whose latest records may have been lost when this one \
-             was promoted by force",
-        ));
+    Err(ApiError::bad_position("it belongs to another cluster"))
+}
+
+/// Checks that no position of a linked site can refer to lost records. A token doesn't show on which
+/// side of a fork it was made. Each fork raises the group's epochs by a leap, and that outlasts a
+/// rejoin and the deletion of logs.
+pub(super) fn check_never_forked(view: &ReadView) -> Result<(), ApiError> {
+    if view.epoch_floor().0 < LEAP {
+        return Ok(());
     }
-    Ok(())
+    Err(ApiError::bad_position(
+        "it belongs to the other site, and may refer to records that a forced promotion or a \
+         restore has lost. Add the incarnation that came with it, or use a bookmark",
+    ))
 }
 
 /// Adds the other site to the refusal of a change to a copy, which names only the link.
-pub(super) fn name_writer(context: &Context, group: GroupId, mut error: ApiError) -> ApiError {
-    if error.0.kind() != ErrorKind::ReadOnly {
+pub(super) fn name_writer(
+    context: &Context,
+    group: GroupId,
+    refused: &Refused,
+    mut error: ApiError,
+) -> ApiError {
+    let (Refused::Mirrored { link: name, .. } | Refused::CursorMirrored { link: name, .. }) =
+        refused
+    else {
         return error;
-    }
-    let is_named = |link: &&Link| {
-        link.role == Role::Copy
-            && error.0.message.contains(&format!("link {:?}", link.key.name.as_str()))
     };
     // The refusal is correct without the addition, so a state that can't be read changes nothing.
     let replica = context.replicas.get(group).ok();
     let links =
         replica.and_then(|replica| replica.group().view().and_then(|view| view.links()).ok());
-    let peer = links.unwrap_or_default().iter().find(is_named).map(|link| link.peer);
-    if let Some(peer) = peer.map(uuid::Uuid::from_bytes) {
+    if let Some(link) = links.into_iter().flatten().find(|link| link.key.name == *name) {
         error.0.message += &format!(
-            ". The other site is cluster {peer}; a client that is given it as its other site, with \
-             that site's authority and credentials, follows a switch automatically"
+            ". The other site is cluster {}; a client that is given it as its other site, with \
+             that site's authority and credentials, follows a switch automatically",
+            uuid::Uuid::from_bytes(link.peer)
         );
     }
     error

@@ -58,6 +58,8 @@ pub struct RequestedConsistency {
     pub positions_elsewhere: u32,
     /// A position is from the other side of a split or a link, so only a linearizable read is sure to reflect it.
     pub crosses_split: bool,
+    /// A position is from a linked site, so this one has no record of whether it was lost.
+    pub crosses_link: bool,
     /// What to do when this can't be met.
     pub on_unmet: OnUnmet,
     /// When the read arrived.

@@ -174,7 +174,8 @@ async fn record_at(
     after: &Claimed,
 ) -> quorate_client::Result<()> {
     let tail = client.tail(log).from_offset(offset).on_trimmed(OnTrimmed::Skip);
-    let mut tailer = tail.consistency(at_least(after)).open().await?;
+    let mut tailer =
+        tail.incarnation(after.incarnation).consistency(at_least(after)).open().await?;
     while !matches!(tailer.next().await?, TailEvent::Batch(_)) {}
     Ok(())
 }

@@ -148,6 +148,45 @@ fn a_promotion_stops_a_running_client_and_a_new_one_avoids_the_stale_site() {
 }
 
 #[test]
+fn a_position_of_the_other_site_counts_only_for_a_shared_log_that_has_not_lost_it() {
+    let (mut eu, us) = Site::pair();
+    eu.ok(&["log", "create", "a"]);
+    us.ok(&["log", "create", "local"]);
+    let mut runner = us.mirror("dr", &eu, "a");
+    let any = Consistency::eventual();
+    let refusal = |log: &str, required: &Consistency| {
+        block_on(builder(&us).build().unwrap().describe_log(log, required)).err().map(|e| e.kind())
+    };
+    let append = || {
+        let session = builder(&eu).build().unwrap().session();
+        let appended = block_on(session.append("a", ["at eu"])).unwrap();
+        (any.clone().at_least(appended.position), session.token())
+    };
+    let (copied, _) = append();
+    assert_eq!(refusal("a", &copied), None);
+    assert_eq!(refusal("local", &copied), Some(ErrorKind::BadPosition));
+    runner.stop();
+    let (lost, lost_session) = append();
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    let saved = us.path("lost").display().to_string();
+    us.ok(&["mirror", "rejoin", "dr", "--from", &eu.profile, "--save-lost", &saved]);
+    assert_eq!(refusal("a", &lost), Some(ErrorKind::BadPosition));
+    block_on(async {
+        let client = builder(&eu).other_site(builder(&us)).build().unwrap();
+        let error = client.resume_session(&lost_session).describe_log("a", &any).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::LogRecreated);
+
+        // A session from after the fork follows a planned switch.
+        switch(&eu, &us);
+        let session = client.session();
+        let end = session.append("a", ["later"]).await.unwrap().next_offset;
+        switch(&us, &eu);
+        eu.cluster.kill_node(1);
+        assert_eq!(session.describe_log("a", &any).await.unwrap().0.next_offset, end);
+    });
+}
+
+#[test]
 fn one_list_of_endpoints_may_have_both_sites_and_one_site_names_the_other() {
     let (eu, us) = Site::pair();
     eu.ok(&["log", "create", "a"]);

@@ -44,7 +44,7 @@ pub(super) fn serve(
     requests: Streaming<CopyRequest>,
 ) -> BoxStream<'static, Result<CopyResponse, Status>> {
     let requests = requests.take_until(context.stop.clone().cancelled_owned());
-    let caller = Arc::new((context, credentials));
+    let caller = Arc::new((context.clone(), credentials));
     let submitted = requests.then(move |request| {
         let caller = caller.clone();
         async move {
@@ -52,11 +52,15 @@ pub(super) fn serve(
             submit(&caller.0, &caller.1, request).await
         }
     });
-    let answers = submitted.map(|submitted| async move {
-        let (group, receiver) = submitted?;
-        let answer = accept(group, receiver, |_| Some(()));
-        let (outcome, ()) = Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
-        Ok(CopyResponse { log_index: outcome.at.index.0 })
+    let answers = submitted.map(move |submitted| {
+        let context = context.clone();
+        async move {
+            let (group, receiver) = submitted?;
+            let answer = accept(&context, group, receiver, |_| Some(()));
+            let (outcome, ()) =
+                Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
+            Ok(CopyResponse { log_index: outcome.at.index.0 })
+        }
     });
     answers.buffered(IN_FLIGHT).boxed()
 }

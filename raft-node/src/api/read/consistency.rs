@@ -106,7 +106,7 @@ pub(super) fn requested(
             )));
         }
     };
-    let Positions { here, elsewhere, crosses_split } =
+    let Positions { here, elsewhere, crosses_split, crosses_link } =
         positions(context, replica.group(), log, &consistency)?;
     let level = named_level(consistency.level, consistency.max_staleness_ms)?;
     let level = if crosses_split { Some(ReadLevel::Linearizable) } else { level };
@@ -117,6 +117,7 @@ pub(super) fn requested(
         positions: here,
         positions_elsewhere: elsewhere,
         crosses_split,
+        crosses_link,
         on_unmet,
         arrived: context.replicas.first().reader.freshness().now(),
     };
@@ -133,6 +134,8 @@ struct Positions {
     /// The caller may have seen more of this log than its positions say. A session sends only those of the group in which
     /// it last saw the log, and that may be the parent or the child, or a group of a linked site.
     crosses_split: bool,
+    /// One is from a linked site.
+    crosses_link: bool,
 }
 
 fn positions(
@@ -163,8 +166,9 @@ fn positions(
         let position = match Position::decode(token, context.cluster) {
             Ok(position) => position,
             Err(BadPosition::OtherCluster(cluster)) => {
-                sites::check_position_of(cluster, group, log)?;
+                sites::check_linked(cluster, group, log)?;
                 found.crosses_split = true;
+                found.crosses_link = true;
                 continue;
             }
             Err(why) => return Err(ApiError::bad_position(&why.to_string())),

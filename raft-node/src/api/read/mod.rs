@@ -195,6 +195,8 @@ pub(super) async fn find<T>(
     let reader = &replica.reader;
     let bookmark = consistency.as_ref().and_then(|consistency| consistency.bookmark);
     let mut requested = consistency::requested(context, &replica, Some(&name), consistency)?;
+    // A fork changes the incarnation, so a caller that names it learns of a loss in any case.
+    let may_hide_loss = requested.crosses_link && incarnation.is_none() && bookmark.is_none();
     if !requested.names_level {
         requested.level = loop {
             match consistency::own_level(replica.group(), &name) {
@@ -213,6 +215,7 @@ pub(super) async fn find<T>(
         };
         if let Some((shown, log)) = reader.cached_log(&requested, grant, &name)
             && incarnation.is_none_or(|incarnation| incarnation == log.shown().0)
+            && !may_hide_loss
             && raised(&log).is_none()
             && let Some(shown) =
                 elsewhere::at_once((context, group), &requested, bookmark, (shown, &log))
@@ -232,6 +235,9 @@ pub(super) async fn find<T>(
         };
         let log = expected(log, name, incarnation)
             .map_err(|error| error.decided_by(header(context, group, &view.provenance, None)))?;
+        if may_hide_loss {
+            super::sites::check_never_forked(&view.state)?;
+        }
         match raised(&log) {
             Some(level) => requested.level = level,
             None => return Ok(Found::View(view, log)),
