@@ -140,11 +140,11 @@ impl Origins {
         Some((self.clock.boot().since(at), report))
     }
 
-    /// Whether a runner has just reported, and has no problem.
+    /// Whether a runner has reported within this time, and has no problem.
     #[must_use]
-    pub fn has_working_runner(&self, copy: CopyId) -> bool {
+    pub fn has_working_runner(&self, copy: CopyId, within: Duration) -> bool {
         self.runner(copy)
-            .is_some_and(|(silent, report)| silent <= REPORT_COUNTS && report.problem.is_empty())
+            .is_some_and(|(silent, report)| silent <= within && report.problem.is_empty())
     }
 
     /// The groups with which the runner's problem begins, such as "group 2 of the source". The rest

@@ -183,7 +183,13 @@ impl Mirror {
                         Change::Extend(ExtendLink {}),
                     ));
                 }
-                try_join_all(calls).await?;
+                try_join_all(calls).await.map_err(|error| match error.kind() {
+                    ErrorKind::Invalid | ErrorKind::Unsupported => Error::State(format!(
+                        "the cluster at {} needs release 0.9.0 on all nodes to extend a link: {error}",
+                        site.address()
+                    )),
+                    _ => error.into(),
+                })?;
             }
             if !added.is_empty() {
                 self.emit(Event::Extended { topics: added.clone() });

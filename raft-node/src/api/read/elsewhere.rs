@@ -176,7 +176,8 @@ impl Granted<'_> {
         let shortfall = self.shortfall(&view, self.grant.level);
         let group = self.replica.group().id;
         let is_running = view.state.links()?.iter().any(|row| {
-            row.key.name == link && self.context.origins.has_working_runner((group, row.generation))
+            row.key.name == link
+                && self.context.origins.has_working_runner((group, row.generation), ROUND_TIMEOUT)
         });
         Ok(shortfall > FAR_BEHIND || !shortfall.is_zero() && !is_running)
     }
