@@ -1,7 +1,7 @@
 //! The leader epochs that Metadata announces.
 //!
 //! An epoch that is too low is harmless: the client's fetch is fenced, and it asks again. So the
-//! epochs of further partitions come from one quick listing, and are 0 if that fails.
+//! epochs of further partitions come from one quick listing, and are 0 while they are unknown.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -9,26 +9,45 @@ use std::{
     time::Duration,
 };
 
+use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use quorate_client::{Consistency, LogInfo};
 use quorate_proto::topics::Mark;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::epochs::NO_EPOCH;
+use super::{cache::Summary, epochs::NO_EPOCH};
 use crate::call::Call;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// For one topic. Clients refresh their metadata every few minutes, so these include the old ones.
 const MAX_TOLD: usize = 1000;
+const CONCURRENCY: usize = 32;
 const MAX_REMEMBERED_TOPICS: usize = 100_000;
 
-/// The epochs above 0 of partitions after the first, by the name of the log.
+/// The known epochs of partitions after the first, by the name of the log.
 #[derive(Default)]
 pub(super) struct Later(HashMap<String, i32>);
 
 impl Later {
-    /// Lists the partitions of one topic.
-    pub async fn of(call: &Call, topic: &str) -> Self {
+    /// Those of one topic. Its partitions usually fork together, so those for which the listing
+    /// shows otherwise are looked up. Consumers then don't depend on the listing's success.
+    pub async fn of(call: &Call, name: &str, topic: &Summary) -> Self {
+        let mut later = Self::list(call, name).await;
+        if topic.first.epochs.current() == 0 {
+            return later;
+        }
+        let mut missing: Vec<i32> = (1..topic.partitions).collect();
+        missing.retain(|index| later.epoch(&super::log_name(name, *index)) == 0);
+        let look_up = |index: i32| call.gateway.topics.partition(call, name, index);
+        let mut lookups = stream::iter(missing).map(look_up).buffer_unordered(CONCURRENCY);
+        let deadline = Instant::now() + LIST_TIMEOUT;
+        while let Ok(Some(found)) = timeout_at(deadline, lookups.next()).await {
+            later.0.extend(found.ok().map(|found| (found.log.to_string(), found.epochs.current())));
+        }
+        later
+    }
+
+    async fn list(call: &Call, topic: &str) -> Self {
         let client = call.caller.client.with_timeout(LIST_TIMEOUT);
         let prefix = format!("{topic}/");
         let any = Consistency::eventual();

@@ -63,10 +63,11 @@ pub(crate) async fn metadata(
                 let create = request.allow_auto_topic_creation;
                 let describe = |name: TopicName| async move {
                     let topic = before(deadline, look_up(call, &name, create)).await;
-                    let has_more = topic.as_ref().is_ok_and(|topic| topic.partitions > 1);
-                    let epochs = match has_more && call.version >= EPOCHS_SINCE {
-                        true => Later::of(call, &name).await,
-                        false => Later::default(),
+                    let epochs = match &topic {
+                        Ok(topic) if topic.partitions > 1 && call.version >= EPOCHS_SINCE => {
+                            Later::of(call, &name, topic).await
+                        }
+                        _ => Later::default(),
                     };
                     (name, topic, epochs)
                 };
