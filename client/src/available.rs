@@ -70,7 +70,7 @@ impl Client {
             allow_partial: true,
             skip_groups: skipped.clone(),
         };
-        let mut answer = self.most_complete_page(&request, consistency).await?;
+        let mut answer = self.list_page(&request, consistency).await?;
         // A node of an earlier release doesn't repeat what the earlier pages lacked.
         answer.missing_groups.extend(skipped);
         answer.missing_groups.sort_unstable();
@@ -80,7 +80,7 @@ impl Client {
 
     /// A partial answer counts as a failed attempt at first, because the group may be electing a
     /// leader, or the node may be cut off from it.
-    fn most_complete_page<'a>(
+    pub(crate) fn most_complete_page<'a>(
         &'a self,
         request: &'a wire::ListLogsRequest,
         consistency: &'a Consistency,

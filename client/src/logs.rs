@@ -263,8 +263,7 @@ impl Client {
             consistency: Some(consistency.to_wire()),
             ..Default::default()
         };
-        let call = Call::read("ListLogs", prefix, consistency);
-        let (answer, _) = self.call(call, rpc!(list_logs, request)).await?;
+        let answer = self.list_page(&request, consistency).await?;
         Ok(LogsPage {
             logs: answer.logs,
             next_page: (!answer.next_page.is_empty()).then_some(answer.next_page),

@@ -8,10 +8,12 @@
 //! - `settings`: the builder's methods
 //! - `roles` (no I/O): which site writes
 //! - `survey`: asking the sites
+//! - `listing`: merging the lists of logs
 //! - `sorting`: finding the sites in one list of endpoints
 //! - `cursors`: creating cursors only where the log is written
 
 mod cursors;
+mod listing;
 mod roles;
 mod settings;
 mod sorting;
@@ -78,7 +80,6 @@ fn stays(call: &Call<'_>) -> bool {
 fn choose(sites: &Arc<Sites>, call: &Call<'_>) -> Result<usize> {
     match sites.place(call.log) {
         _ if call.rpc == "WhoAmI" => Ok(sites.first_answering()),
-        Place::Unlinked if call.rpc == "ListLogs" => Ok(sites.first_answering()),
         Place::Unlinked => Ok(0),
         Place::Writer(site) => Ok(site),
         Place::Paused { site, .. } if call.requested.is_some() => Ok(site),

@@ -107,6 +107,10 @@ impl Roles {
         self.0.retain(|row| row.site == 0 || cluster_ids.contains(&row.link.peer_cluster_id));
     }
 
+    pub(super) fn patterns(&self) -> Vec<String> {
+        self.0.iter().flat_map(|row| row.link.patterns.clone()).collect()
+    }
+
     fn is_source(&self, row: &Row) -> bool {
         let is_later =
             |other: &Row| other.link.id == row.link.id && other.link.term > row.link.term;

@@ -91,6 +91,11 @@ impl Sites {
         state.roles.choose(log)
     }
 
+    /// The patterns of all known links.
+    pub(super) fn patterns(&self) -> Vec<String> {
+        self.state().roles.patterns()
+    }
+
     /// Asks again soon, because a call has failed.
     pub(super) fn doubt(self: &Arc<Self>) {
         self.refresh(&mut self.state(), URGENT);
@@ -117,10 +122,13 @@ impl Sites {
         self.state().contacts[0].asked.is_some_and(|asked| asked >= moment)
     }
 
-    /// The first site that has answered its last survey, or else the first site.
+    /// The first site that has answered its last survey, or else the first that has refused it.
     pub(super) fn first_answering(&self) -> usize {
         let answers = |contact: &Contact| contact.asked.is_some() && contact.problem.is_none();
-        self.state().contacts.iter().position(answers).unwrap_or(0)
+        let refuses = |contact: &Contact| contact.problem.as_ref().is_some_and(Error::is_from_node);
+        let state = self.state();
+        let first = state.contacts.iter().position(answers);
+        first.or(state.contacts.iter().position(refuses)).unwrap_or(0)
     }
 
     /// Why a site can't be asked, if there is such a site.

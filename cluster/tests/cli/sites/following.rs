@@ -187,6 +187,43 @@ fn a_position_of_the_other_site_counts_only_for_a_shared_log_that_has_not_lost_i
 }
 
 #[test]
+fn a_listing_shows_each_log_as_its_writing_site_has_it() {
+    let (mut eu, us) = Site::pair();
+    for log in ["a", "m/deleted", "m/kept", "z"] {
+        eu.ok(&["log", "create", log]);
+    }
+    us.mirror("dr", &eu, "m/*").stop();
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    block_on(async {
+        let client = builder(&eu).other_site(builder(&us)).build().unwrap();
+        client.delete_log("m/deleted", None).await.unwrap();
+        client.create_log("m/new", false).await.unwrap();
+        client.append("m/kept", ["at us"]).await.unwrap();
+        for page_size in [0, 1] {
+            assert_eq!(list(&client, page_size).await, ["a 0", "m/kept 1", "m/new 0", "z 0"]);
+        }
+        eu.cluster.kill_node(1);
+        assert_eq!(list(&client, 0).await, ["m/kept 1", "m/new 0"]);
+    });
+}
+
+/// The name and the end of each log that is not internal.
+async fn list(client: &Client, page_size: u32) -> Vec<String> {
+    let newest = Consistency::linearizable();
+    let mut all = Vec::new();
+    let mut token: Option<String> = None;
+    loop {
+        let page = client.list_logs("", page_size, token.as_deref(), &newest).await.unwrap();
+        let logs = page.logs.iter().filter(|log| !log.name.starts_with('_'));
+        all.extend(logs.map(|log| format!("{} {}", log.name, log.next_offset)));
+        token = page.next_page;
+        if token.is_none() {
+            return all;
+        }
+    }
+}
+
+#[test]
 fn one_list_of_endpoints_may_have_both_sites_and_one_site_names_the_other() {
     let (eu, us) = Site::pair();
     eu.ok(&["log", "create", "a"]);
