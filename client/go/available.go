@@ -22,7 +22,7 @@ type AvailableLogs struct {
 func (c *Client) AvailableLogs(ctx context.Context, prefix string, consistency Consistency) (AvailableLogs, error) {
 	var all AvailableLogs
 	for page := ""; ; {
-		answer, err := c.mostCompletePage(ctx, consistency, &pb.ListLogsRequest{
+		answer, err := c.listPage(ctx, consistency, &pb.ListLogsRequest{
 			Prefix: prefix, PageToken: page, Consistency: consistency.toWire(),
 			AllowPartial: true, SkipGroups: all.MissingGroups,
 		})
@@ -45,7 +45,7 @@ func (c *Client) AvailableLogs(ctx context.Context, prefix string, consistency C
 // A partial answer counts as a failed attempt at first, because the group may be electing a leader, or the node may be
 // cut off from it.
 func (c *Client) mostCompletePage(
-	ctx context.Context, consistency Consistency, request *pb.ListLogsRequest,
+	ctx context.Context, site int, consistency Consistency, request *pb.ListLogsRequest,
 ) (*pb.ListLogsResponse, *Error) {
 	began := time.Now()
 	timeout := c.timeout
@@ -71,7 +71,7 @@ func (c *Client) mostCompletePage(
 		}
 		return best, nil
 	}
-	answer, _, err := perform(ctx, c, listCall(request.Prefix, consistency), attempt)
+	answer, _, err := perform(ctx, c, listCall(site, request.Prefix, consistency), attempt)
 	if err != nil && err.Retryable && best != nil && ctx.Err() != context.Canceled {
 		return best, nil
 	}

@@ -35,8 +35,9 @@ type call struct {
 	// When the node answers. Waiting for more than a quorum may take longer than an election, so no attempt is cut
 	// short.
 	ack Ack
-	// log is a prefix, and any site can answer.
+	// log is a prefix, and the call is for this site alone.
 	listing bool
+	site    int
 }
 
 func writeCall(log string, repeatable bool) call { return call{log: log, repeatable: repeatable} }
@@ -45,8 +46,8 @@ func readCall(log string, requested Consistency) call {
 	return call{log: log, repeatable: true, requested: &requested}
 }
 
-func listCall(prefix string, requested Consistency) call {
-	return call{log: prefix, repeatable: true, requested: &requested, listing: true}
+func listCall(site int, prefix string, requested Consistency) call {
+	return call{log: prefix, repeatable: true, requested: &requested, listing: true, site: site}
 }
 
 // Calls an RPC with one answer. write: the call would change something, so its effect is unknown if the answer is
@@ -94,6 +95,10 @@ func perform[T any](
 	earlierUnknown := false
 	for number := 0; ; number++ {
 		err := c.steer(call, &to)
+		if err != nil && call.listing {
+			// The caller chooses the sites again.
+			return none, to, err
+		}
 		began := time.Now()
 		timeout := deadline.Sub(began)
 		if !hasDeadline {

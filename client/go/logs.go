@@ -228,10 +228,7 @@ func (c *Client) Logs(ctx context.Context, prefix string, consistency Consistenc
 	return func(yield func(LogInfo, error) bool) {
 		for page := ""; ; {
 			request := &pb.ListLogsRequest{Prefix: prefix, PageToken: page, Consistency: consistency.toWire()}
-			answer, _, err := perform(ctx, c, listCall(prefix, consistency), unary(c, false,
-				func(ctx context.Context, stub pb.LogServiceClient) (*pb.ListLogsResponse, error) {
-					return stub.ListLogs(ctx, request)
-				}))
+			answer, err := c.listPage(ctx, consistency, request)
 			if err != nil {
 				yield(LogInfo{}, err)
 				return

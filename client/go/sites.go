@@ -102,6 +102,12 @@ func (c *core) awaitWriter(ctx context.Context, log string) *Error {
 
 // The index of the site for a call. After an error, no attempt may be made.
 func (c *core) chooseSite(call call) (int, *Error) {
+	if call.listing {
+		if c.surveyor != nil && !slices.Contains(c.sitesToList(call.log), call.site) {
+			return call.site, newError(ErrUnavailable, "the site is down, or has stopped writing these logs")
+		}
+		return call.site, nil
+	}
 	if !c.follows(call.log) {
 		return 0, nil
 	}
@@ -120,9 +126,6 @@ func (c *core) chooseSite(call call) (int, *Error) {
 		}
 		err.Retryable = true
 		return 0, err
-	case found.link == "" && call.listing:
-		answers := func(one contact) bool { return !one.asked.IsZero() && one.problem == nil }
-		return max(slices.IndexFunc(c.surveyor.snapshot(), answers), 0), nil
 	}
 	return found.site, nil
 }

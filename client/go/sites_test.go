@@ -31,7 +31,7 @@ func startSites(t *testing.T) (eu, us *realCluster) {
 	us = start("b")
 	eu.at("log", "create", "{a}/in")
 	eu.at("log", "create", "{a}/out")
-	us.at("mirror", "create", "dr", "--from", eu.profile(), "--logs", "*")
+	us.at("mirror", "create", "dr", "--from", eu.profile(), "--logs", "{a}/*")
 	return eu, us
 }
 
@@ -112,6 +112,30 @@ func TestRealPromotionIsFollowedOnlyByANewClient(t *testing.T) {
 	eu.end(0, syscall.SIGKILL)
 	_, _, err = session.DescribeLog(ctx, "{a}/in", quorate.Consistency{})
 	check(t, err)
+}
+
+func TestRealSitesListEachLogAsItsWriterHasIt(t *testing.T) {
+	eu, us := startSites(t)
+	eu.at("log", "create", "local")
+	us.at("mirror", "switch", "dr", "--from", eu.profile())
+	us.at("log", "create", "{a}/new")
+	client := eu.clientWithSite(us)
+	expect := func(want string) {
+		t.Helper()
+		names := ""
+		for log, err := range client.Logs(t.Context(), "", quorate.Consistency{Level: quorate.Linearizable}) {
+			check(t, err)
+			if log.Name[0] != '_' {
+				names += log.Name + " "
+			}
+		}
+		if names != want {
+			t.Fatalf("listed %q instead of %q", names, want)
+		}
+	}
+	expect("local {a}/in {a}/new {a}/out ")
+	eu.end(0, syscall.SIGKILL)
+	expect("{a}/in {a}/new {a}/out ")
 }
 
 func TestCallAfterATimeoutBeginsAtAnotherNode(t *testing.T) {

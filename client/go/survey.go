@@ -57,6 +57,18 @@ func (s *surveyor) locate(log string, pause time.Duration) location {
 	return s.roles.choose(log)
 }
 
+// The patterns of all known links.
+func (s *surveyor) patterns() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refresh(routineSurvey)
+	var all []string
+	for _, one := range s.roles.all {
+		all = append(all, one.link.Patterns...)
+	}
+	return all
+}
+
 // A copy of the state of each site's surveys.
 func (s *surveyor) snapshot() []contact {
 	s.mu.Lock()
