@@ -44,14 +44,15 @@ fn a_drill_restores_verifies_and_leaves_nothing_behind() {
     finding(&failed, "age", "--max-age");
     finding(&failed, "time", "--max-time");
 
-    cluster.paste_ok(&format!("find '{archive}' -type f -path '*/data/*' -delete"));
+    fs::remove_dir_all(cluster.path("archive/000001/data")).expect("the chain has data");
     assert_eq!(answer(&cluster, &drill, 4)["findings"][0]["check"], "restore");
     assert!(is_empty(&temp));
 
     // With a node that never gets ready, the signal comes while the drill runs.
     let node = cluster.path("slow-node");
-    cluster
-        .paste_ok(&format!("printf '#!/bin/sh\\nexec sleep 100\\n' >{node:?}; chmod +x {node:?}"));
+    // A file that this process writes could still be open in a child of another test.
+    let write = format!("printf '#!/bin/sh\\nexec sleep 100\\n' >{node:?}; chmod +x {node:?}");
+    assert!(cluster.shell(&write).status().expect("a shell").success());
     for signal in [libc::SIGINT, libc::SIGKILL] {
         let mut command = cluster.command(&drill);
         command.env("QUORATE_NODE_BIN", &node);

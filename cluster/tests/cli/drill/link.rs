@@ -42,12 +42,12 @@ fn what_a_link_leaves_behind_is_found_and_fixed() {
     us.wait("the drill passes", |us| us.quorate(&drill).status.success());
     answer(&eu, &["drill", "link", "dr", "--from", &us.profile], 0);
 
+    run(&us, "cursor move jobs smoke --to oldest");
     runner.stop();
     run(&eu, "topic grow clicks --partitions 2");
     let found = answer(&us, &drill, 4);
     finding(&found, "age", "no runner");
     finding(&found, "topics", "clicks");
-    run(&us, "cursor move jobs smoke --to oldest");
     finding(
         &answer(&us, &["mirror", "switch", "dr", "--from", &eu.profile], 0),
         "cursors",

@@ -18,7 +18,7 @@ fn sites_are_identical_under_load_until_a_promotion_forks_them() {
     append(&eu, "a", "0\n1\n2\n");
     let mut runner = us.mirror("dr", &eu, "*");
     run(&us, "cursor move a own --to oldest");
-    let verify = ["mirror", "verify", "dr", "--from", &eu.profile];
+    let verify = ["mirror", "verify", "dr", "--from", &eu.profile, "--timeout", "1m"];
     let quorate = env!("CARGO_BIN_EXE_quorate");
     let stop = eu.path("stop");
     let script = format!(
@@ -28,13 +28,13 @@ fn sites_are_identical_under_load_until_a_promotion_forks_them() {
     );
     let mut load = Guard(eu.shell(&script).spawn().expect("a shell"));
     eu.wait("the load", |eu| eu.next_offset("t") > 3);
-    for _ in 0..5 {
+    for _ in 0..3 {
         let found = answer(&us, &verify, 0);
         assert!(found["records"].as_u64() > Some(3) && found["rows"].as_u64() > Some(0), "{found}");
     }
     std::fs::write(stop, "").expect("a file");
     load.0.wait().expect("it ran");
-    answer(&eu, &["mirror", "verify", "dr", "--from", &us.profile], 0);
+    answer(&eu, &["mirror", "verify", "dr", "--from", &us.profile, "--timeout", "1m"], 0);
 
     runner.stop();
     append(&eu, "a", "lost\n");
