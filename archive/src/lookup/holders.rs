@@ -102,7 +102,11 @@ impl Lookup {
     ) -> Result<Arc<Endings>> {
         let wanted: HashSet<u64> = incarnations.iter().copied().collect();
         let search = async {
-            let endings = self.archive().await?.endings(head, &wanted).await?;
+            // The result is kept, so it must not come from a head that is older than the successor.
+            let archive = self.archive().await?;
+            let fresh = self.0.heads.refresh(&archive).await?;
+            let newer = fresh.points.iter().find(|it| it.header().chain == head.header().chain);
+            let endings = archive.endings(newer.map_or(head, |newer| &**newer), &wanted).await?;
             let bytes: usize = endings.iter().map(memory_of).sum();
             Ok::<_, Error>((endings.into_iter().map(Arc::new).collect::<Vec<_>>(), bytes))
         };

@@ -98,14 +98,19 @@ async fn verification_names_each_damaged_object_and_reads_are_never_wrong() {
                 }
             }
             let point = archive.salvage_at(u64::MAX).await.unwrap().unwrap().point;
-            let all = point.records_of(log, "a");
+            let all: Vec<Span> =
+                point.logs().flat_map(|it| point.records_of(&it.info, &it.info.name)).collect();
             let survey = archive.survey(&point, all, &mut |_| {}).await.unwrap();
             let count =
                 |spans: &[Span]| spans.iter().map(|s| s.to_offset - s.from_offset).sum::<u64>();
             let damaged: u64 = survey.damage.iter().map(|damage| count(&damage.affected)).sum();
-            let is_needed = name.contains("/data/") || round > Some(8);
-            let intact = 2 * (ROUNDS - u64::from(is_needed));
-            assert_eq!(count(&survey.addressed) - damaged, intact, "{name}");
+            let lost = 4 * ROUNDS - (count(&survey.addressed) - damaged);
+            // Indexes make up for the first eight rounds.
+            let expected = match name.contains("/data/") {
+                true => count(&found[0].affected),
+                false => 4 * u64::from(round > Some(8)),
+            };
+            assert_eq!(lost, expected, "{name}");
 
             let lookup = Lookup::new(store.clone(), 1 << 20);
             for batch in &cluster.logs["a"].batches[..ROUNDS as usize - 1] {

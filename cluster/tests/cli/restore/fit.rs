@@ -51,7 +51,9 @@ fn a_mirror_refuses_a_linked_name_in_the_plan() {
     let source = Cluster::of(1);
     let mirror = Cluster::another(1);
     append(&source, "l", "a");
-    ok(&mirror, &format!("mirror create dr --from {} --logs l", source.address(1)));
+    let profile = source.path("source.toml");
+    std::fs::write(&profile, format!("endpoints = [\"{}\"]\n", source.address(1))).unwrap();
+    ok(&mirror, &format!("mirror create dr --from {} --logs l", profile.display()));
     let restore = archive(&source);
     refused(&mirror, &format!("{restore} --dry-run"), &["only the link dr", "--prefix"]);
     ok(&mirror, &format!("{restore} --prefix r/"));

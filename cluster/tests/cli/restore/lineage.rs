@@ -86,11 +86,10 @@ fn a_new_cluster_serves_the_history_that_it_has_not_copied() {
 
 #[test]
 fn records_archived_under_another_name_need_the_permission_for_that_name() {
-    let mut cluster = Cluster::secured();
+    let mut cluster = Cluster::secured_as("5b0c7c1e-3f7a-4d52-9a55-0d6f1c2b8e41", 1);
     let folder = cluster.path("archive");
     read_from(&mut cluster, &folder);
     ok(&cluster, &format!("{} --round 2 --prefix r/", history(&cluster)));
-    ok(&cluster, "log archive-reads r/l on");
     ok(&cluster, "access add reader --allow read:r/*");
     let token = document(&cluster, "access token reader");
     fs::write(cluster.path("token"), token["token"].as_str().unwrap()).unwrap();

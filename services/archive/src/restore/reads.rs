@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, Error};
+use quorate_client::{Client, Error, ErrorKind};
 use quorate_kit::output::Output;
 
 use super::{
@@ -13,6 +13,8 @@ use super::{
 
 /// How long the target may take to show that it reads the archive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A node that is only slow, as with its first search of a long chain, gets this many attempts.
+const PROBES: u32 = 12;
 
 /// Returns the commands for the logs whose archive reads stay off. With the setting but without the
 /// archive, readers that begin at the oldest record would fail.
@@ -49,7 +51,20 @@ pub(super) async fn resume(plan: &Plan, target: &Target, output: Output) -> Vec<
 async fn probe(client: &Client, log: &Log) -> Result<(), Error> {
     client.set_archive_reads(&log.name, true, None).await?;
     let hasty = client.with_timeout(PROBE_TIMEOUT);
-    let read = hasty.read(&log.name).from_offset(log.offsets.start - 1).max_records(1).open().await;
+    let mut attempts = 1;
+    let read = loop {
+        let read =
+            hasty.read(&log.name).from_offset(log.offsets.start - 1).max_records(1).open().await;
+        // A node that can't use the archive names its settings.
+        let is_slow = read.as_ref().is_err_and(|error| {
+            matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
+                && !error.message().contains(" archive.")
+        });
+        if !is_slow || attempts == PROBES {
+            break read;
+        }
+        attempts += 1;
+    };
     if read.is_err() {
         client.set_archive_reads(&log.name, false, None).await?;
     }
