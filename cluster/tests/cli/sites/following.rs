@@ -32,6 +32,7 @@ fn switch(to: &Site, from: &Site) {
 /// Appends the numbers from 0 on, with several batches in flight. Returns how many.
 async fn produce(client: Client, stop: Arc<AtomicBool>) -> u64 {
     let producer = client.producer("{a}/in").open().await.unwrap();
+    let mut results = client.tail("{a}/out").from_offset(0).open().await.unwrap();
     let mut count = 0_u64;
     while !stop.load(Ordering::Relaxed) {
         for _ in 0..4 {
@@ -39,6 +40,10 @@ async fn produce(client: Client, stop: Arc<AtomicBool>) -> u64 {
             count += 1;
         }
         producer.flush().await.unwrap();
+        // The worker takes one batch at a time, and would fall further and further behind.
+        while results.next_offset().unwrap_or(0) + 4 < count {
+            results.next().await.unwrap();
+        }
     }
     count
 }
@@ -90,7 +95,7 @@ fn sessions_tails_and_caches_follow_without_a_runner_and_other_logs_stay() {
     block_on(async {
         let client = builder(&eu).other_site(builder(&us)).build().unwrap();
         client.create_table("t", &TableOptions::default()).await.unwrap();
-        us.mirror("dr", &eu, "t").stop();
+        us.ok(&["mirror", "create", "dr", "--from", &eu.profile, "--logs", "t"]);
         let any = Consistency::eventual();
         let table = client.session().table("t");
         table.put("k", "first").await.unwrap();
