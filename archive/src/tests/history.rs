@@ -140,14 +140,14 @@ async fn large_rounds_keep_the_limits_of_blocks_and_objects() {
 }
 
 #[tokio::test]
-async fn ten_thousand_slow_logs_cost_two_uploads_a_round() {
+async fn ten_thousand_slow_logs_cost_three_uploads_a_round() {
     let (objects, _, mut writer) = in_memory().await;
     let mut cluster = Cluster::default();
     for _ in 0..2 {
         (0..10_000).for_each(|log| cluster.append(&format!("log-{log}"), 1, "a record"));
         objects.uploads.lock().clear();
         assert_eq!(cluster.commit(&mut writer).await.records, 10_000);
-        assert_eq!(objects.uploads.lock().len(), 2);
+        assert_eq!(objects.uploads.lock().len(), 3, "the data, the round and its copy");
     }
 }
 
@@ -212,7 +212,13 @@ async fn lookups_span_chains_until_the_older_is_deleted() {
 
     archive.accept_gaps(1, 1).await.unwrap();
     archive.delete_chain(1).await.unwrap();
-    assert!(objects.names().await.iter().all(|n| n == "archive.json" || n.starts_with("000002/")));
+    assert!(
+        objects
+            .names()
+            .await
+            .iter()
+            .all(|n| n.ends_with("archive.json") || n.starts_with("000002/"))
+    );
     assert_eq!(lookup.read(&log, 1, 1).await, Ok(Answer::Absent));
     assert_eq!(lookup.offset_at(&log, 0).await, Ok(Answer::Found(8)));
     assert_eq!(archive.point_at(end_of_old).await, Ok(None));

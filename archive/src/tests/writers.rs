@@ -134,5 +134,11 @@ async fn a_half_deleted_chain_is_hidden_until_it_is_gone() {
     assert_eq!(archive.chains().await.unwrap().iter().map(|c| c.number).collect::<Vec<_>>(), [2]);
     assert_eq!(archive.point(1, 1).await, Err(Error::NoSuchRound { chain: 1, round: 1 }));
     archive.finish_deletions().await.unwrap();
-    assert!(objects.names().await.iter().all(|n| n == "archive.json" || n.starts_with("000002/")));
+    assert!(
+        objects
+            .names()
+            .await
+            .iter()
+            .all(|n| n.ends_with("archive.json") || n.starts_with("000002/"))
+    );
 }
