@@ -255,7 +255,6 @@ async fn every_rpc_refuses_callers_without_permission() {
 #[tokio::test]
 async fn an_archiver_of_a_few_logs_cannot_displace_other_archives_or_read_the_rules() {
     let (cluster, leader) = closed("").await;
-    cluster.wait_for(leader, "raises its level", |status| status.level >= 14).await;
     let shop = principal("shop", &[("read,configure", "shop/*")]);
     change(&cluster, leader, "root", vec![shop], &[]).await.expect("the administrator");
     let call = async |caller: &str, rpc: &str, message: Vec<u8>| {
