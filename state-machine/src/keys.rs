@@ -15,7 +15,7 @@
 //! | expiry   | `X` incarnation, bucket, producer id                            | empty                        |
 //! | mark     | `D` log index                                                   | [`crate::values::DigestMark`]|
 //! | term     | `T` log index of the first entry of a term                      | the term, u64 big-endian     |
-//! | history  | `t` log index of the first command of a term                    | its [`crate::history`] mark  |
+//! | history  | `@` log index of the first command of a term                    | its [`crate::history`] mark  |
 //! | due      | `R` time, incarnation                                           | empty                        |
 //! | cursor   | `C` incarnation                                                 | number of the log's cursors  |
 //! | cursor   | `C` incarnation, name                                           | [`crate::cursor::Cursor`]    |
@@ -85,7 +85,7 @@ pub const MARK: u8 = b'D';
 /// Table of terms by their first entry.
 pub const TERM: u8 = b'T';
 /// Table of the terms' marks.
-pub const TERM_MARK: u8 = b't';
+pub const TERM_MARK: u8 = b'@';
 /// Table of logs by when their retention has to be checked.
 pub const DUE: u8 = b'R';
 /// Table of principals.

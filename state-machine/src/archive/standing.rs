@@ -15,7 +15,7 @@ use crate::{
     view::{View, ViewError},
 };
 
-const HOLD_NEW_LOGS: u8 = 90;
+const HOLD_NEW_LOGS: u8 = 65;
 const FORM: u8 = 1;
 
 /// Sets an archive's standing hold in one group. A split passes it on to the new group.

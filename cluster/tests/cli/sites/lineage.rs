@@ -106,6 +106,9 @@ fn a_rejoin_cuts_the_old_site_and_its_mirror_after_any_number_of_promotions() {
         us.json(&["log", "describe", "l"])["lineage"][2]["fork_number"],
         json!(lineage[2].fork_number)
     );
+    // Listing cursors needs a proof from the writing site.
+    let _runner = eu.run("dr", &us, &[]);
+    asia.wait("a proof", |_| asia.quorate(&["cursor", "list", "l"]).status.success());
     assert!(asia.ok(&["cursor", "list", "l"]).contains("own"));
 }
 
