@@ -119,8 +119,9 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
     // The pause of an interrupted switch began before this command.
     let paused = switched.paused.filter(|_| !switched.resumed);
     let paused_ms = paused.map(|paused| paused.as_millis() as u64);
-    let state =
-        format!("This site is the source of {name}, in term {term}. Point the writers at it.");
+    let state = format!(
+        "This site is the source of {name}, in term {term}. Clients that were given both sites follow by themselves; point the others at this one."
+    );
     let text = match paused_ms.map(time) {
         _ if !incomplete.is_empty() => format!("{state}\n{}", topics::incomplete_text(&incomplete)),
         None if switched.resumed => format!("{state}\nThe interrupted switch lost nothing.\n"),
