@@ -148,7 +148,14 @@ pub async fn delete_expired(archiver: &Archiver) -> Result<(), Problem> {
         archiver.args.period_to_keep(),
         archiver.clock.reached_by_all_ms(),
     );
-    if expired.is_empty() {
+    let Some(&last) = expired.last() else { return Ok(()) };
+    let successor = archiver.chains().iter().map(|chain| chain.number).find(|chain| *chain > last);
+    if let Some(successor) = successor
+        && !archiver.archive.verification(successor).await?.failure.is_empty()
+    {
+        archiver.output.note(&format!(
+            "Keeping the chains before {successor}, because its last verification has failed."
+        ));
         return Ok(());
     }
     let restoring = restore::chain_being_restored(&archiver.client, &archiver.archive).await?;
