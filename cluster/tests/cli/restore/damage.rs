@@ -87,6 +87,23 @@ fn whichever_object_is_damaged_everything_else_returns() {
 }
 
 #[test]
+fn exact_can_skip_a_damaged_next_round() {
+    let cluster = Cluster::of(1);
+    append(&cluster, "l", "a");
+    let restore = archive(&cluster);
+    append(&cluster, "l", "b");
+    let at = document(&cluster, "log describe l")["last_timestamp_ms"].clone();
+    append(&cluster, "l", "c");
+    while_damaged(&next_object(&cluster), &mut 0, |prefix| {
+        let restore = format!("{restore} --at {at} --exact --prefix {prefix}");
+        refused(&cluster, &restore, &["without --exact"]);
+        let shown = ok(&cluster, &format!("{restore} --skip-damaged"));
+        assert!(shown.contains("--exact adds nothing"), "{shown}");
+        assert_eq!(read(&cluster, &format!("{prefix}l")), "a");
+    });
+}
+
+#[test]
 fn a_table_with_a_hole_says_which_rows_are_doubtful() {
     let cluster = Cluster::of(1);
     let table = TestTable(&cluster, "t").create();

@@ -144,6 +144,29 @@ impl Archived {
         args: &RestoreArgs,
         notes: &mut Vec<String>,
     ) -> Result<BTreeMap<String, Log>, Failure> {
+        let known_notes = notes.len();
+        let mut logs = self.logs_of_round(args);
+        match self.add_next_round(args, &mut logs, notes).await {
+            Ok(()) => Ok(logs),
+            // The times of lost batches are unknown, so only the round's end is a consistent point.
+            // A run that continues another has no `at_ms`, and may have written past that point.
+            Err(Error::Damaged(damage)) if args.skip_damaged && self.at_ms.is_some() => {
+                self.exact_ms = None;
+                notes.truncate(known_notes);
+                notes.push(printable(&format!(
+                    "--exact adds nothing, because {} of the next round is damaged ({}). A later \
+                     --at restores that round's intact records",
+                    damage.object, damage.problem
+                )));
+                Ok(self.logs_of_round(args))
+            }
+            Err(error) => explained(&self.archive, Err(error)).await.map_err(|failure| {
+                failure.advise("without --exact, the restore doesn't need this round")
+            }),
+        }
+    }
+
+    fn logs_of_round(&self, args: &RestoreArgs) -> BTreeMap<String, Log> {
         let point = self.point();
         let selected = point.logs().filter(|log| args.takes(&log.info));
         let mut logs: BTreeMap<String, Log> =
@@ -154,25 +177,34 @@ impl Archived {
                 log.gaps.push(gap.from_offset..gap.to_offset);
             }
         }
+        logs
+    }
+
+    /// Adds what `--exact` takes from the next round.
+    async fn add_next_round(
+        &mut self,
+        args: &RestoreArgs,
+        logs: &mut BTreeMap<String, Log>,
+        notes: &mut Vec<String>,
+    ) -> Result<(), Error> {
         let planted = planted::is("cursors_from_later_round");
         if self.exact_ms.is_none() && !planted {
-            return Ok(logs);
+            return Ok(());
         }
-        let Some(next) = explained(&self.archive, self.archive.next_point(point).await).await?
-        else {
+        let Some(next) = self.archive.next_point(self.point()).await? else {
             // A run that continues this one must not add a round that is written meanwhile.
             self.exact_ms = None;
-            return Ok(logs);
+            return Ok(());
         };
         if planted {
-            take_cursors(&next, &mut logs);
+            take_cursors(&next, logs);
         }
         if let Some(until_ms) = self.exact_ms {
             for missing in next.header().lacking() {
                 let group = missing.group;
                 notes.push(format!("--exact adds nothing to group {group}, which was unavailable"));
             }
-            self.add_batches(&next, until_ms, args, &mut logs).await?;
+            self.add_batches(&next, until_ms, args, logs).await?;
             let cut_short = logs.values().filter(|log| {
                 let later = next.log(&log.info.name);
                 let later = later.filter(|later| later.info.incarnation == log.info.incarnation);
@@ -188,7 +220,7 @@ impl Archived {
             }
             self.points.insert(round_of(&next), next);
         }
-        Ok(logs)
+        Ok(())
     }
 
     /// Adds the batches of the round `next` with timestamps up to `until_ms`. The parts of an atomic
@@ -199,7 +231,7 @@ impl Archived {
         until_ms: u64,
         args: &RestoreArgs,
         logs: &mut BTreeMap<String, Log>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let mut spans = Vec::new();
         for later in next.logs().filter(|log| args.takes(&log.info)) {
             let name = &later.info.name;
@@ -226,9 +258,7 @@ impl Archived {
         }
         let mut blocks = self.archive.batches(next, spans);
         while let Some(block) = blocks.next().await {
-            let block = explained(&self.archive, block).await.map_err(|failure| {
-                failure.advise("without --exact, the restore doesn't need this round")
-            })?;
+            let block = block?;
             let Some(log) = logs.get_mut(&*block.log) else { continue };
             for batch in block.batches {
                 // After a later batch or a gap, none follows without a hole.
