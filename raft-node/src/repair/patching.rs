@@ -84,8 +84,8 @@ async fn patch(
     Ok(new)
 }
 
-/// The last entry in the peer's view, which this first request chooses.
-async fn applied_by(peer: &mut RemoteView) -> Result<LogPoint, RepairError> {
+/// The last entry in the peer's view, which the first request chooses.
+pub(super) async fn applied_by(peer: &mut RemoteView) -> Result<LogPoint, RepairError> {
     let rows = peer.other_rows(keys::group().to_vec(), false).await?;
     let mut first = Memory::new();
     first.write(Writes(

@@ -6,7 +6,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use quorate_state_machine::{
     read::{LogRange, StoredBatch, StoredRow},
     store::ReadView,
-    types::GroupId,
+    types::{GroupId, LogIndex},
     view::ViewError,
 };
 
@@ -46,7 +46,7 @@ impl Repair {
             let current = |_| state.store().view()?.batch_rows(range, max_bytes);
             view.batch_rows(range, max_bytes).or_else(current)
         };
-        if let Ok(rows) = runtime::in_place(local) {
+        if let Ok(rows) = runtime::in_place(local) && is_same_fork(view, &rows) {
             return fitting(&rows, range, max_bytes);
         }
         let fetch = self.fetch(state.replica().group, view, range, max_bytes);
@@ -66,17 +66,30 @@ impl Repair {
         max_bytes: usize,
     ) -> Result<Vec<StoredBatch>, RepairError> {
         let _slot = self.read_slots.acquire().await.expect("the semaphore is never closed");
+        // The log's row may be damaged too. Then only the batches' keys can show another fork.
+        let cut = view.last_cut(range.log).unwrap_or(LogIndex(0));
         // All are asked at once, so that one that hangs doesn't use up the time.
-        let ask = |address| async move { Peer::new(address).batch_rows(self, group, range).await };
+        let ask = |address| async move {
+            let mut peer = Peer::new(address);
+            let rows = peer.batch_rows(self, group, range).await?;
+            let has_cut = peer.has_applied(cut).await;
+            Ok::<_, RepairError>(has_cut.then_some(rows))
+        };
         let mut answers: FuturesUnordered<_> = self.peers(group).into_iter().map(ask).collect();
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok(rows) => return Ok(fitting(&rows, range, max_bytes)?),
+                Ok(Some(rows)) if is_same_fork(view, &rows) => return Ok(fitting(&rows, range, max_bytes)?),
+                Ok(_) => tracing::debug!("a replica may have another fork of {range}"),
                 Err(error) => tracing::debug!(%error, "a replica can't supply {range}"),
             }
         }
         Ok(vec![self.archived(view, range).await?])
     }
+}
+
+/// Whether no readable key of `view` shows that `rows` are from the other side of a copy's cut.
+fn is_same_fork(view: &ReadView, rows: &[StoredRow]) -> bool {
+    !rows.iter().any(|row| matches!(view.is_from_another_fork(row), Ok(true)))
 }
 
 /// The batches in `rows` that fit into `max_bytes`, and at least the first.

@@ -8,10 +8,10 @@ use quorate_proto::{raft::v1::peer_error::Kind, v1 as wire};
 use quorate_state_machine::{
     read::{CheckPosition, LogRange, StoredBatch, StoredRow},
     store::ReadView,
-    types::{GroupId, Offset, ProducerId, Sequence, TimestampMs, WriterEpoch},
+    types::{GroupId, LogIndex, Offset, ProducerId, Sequence, TimestampMs, WriterEpoch},
 };
 
-use super::{Repair, RepairError};
+use super::{Repair, RepairError, patching::applied_by};
 use crate::{
     peer::{client::CallError, rows::RemoteView, transport::PeerAddress},
     raft::inspection::PAGE_BYTES,
@@ -26,11 +26,26 @@ pub(super) struct Peer {
     pub view: Option<RemoteView>,
     /// It is not asked again in this attempt.
     is_down: bool,
+    /// It is known to have applied this entry.
+    applied: LogIndex,
 }
 
 impl Peer {
     pub(super) fn new(address: PeerAddress) -> Self {
-        Self { address, view: None, is_down: false }
+        Self { address, view: None, is_down: false, applied: LogIndex(0) }
+    }
+
+    /// Whether the view that has just supplied batches includes the entry at `index`.
+    pub(super) async fn has_applied(&mut self, index: LogIndex) -> bool {
+        if self.applied < index
+            && let Some(view) = &mut self.view
+        {
+            match applied_by(view).await {
+                Ok(at) => self.applied = at.index,
+                Err(error) => tracing::info!(%error, "a replica's applied index is unknown"),
+            }
+        }
+        self.applied >= index
     }
 
     pub(super) async fn batch_rows(
@@ -93,7 +108,11 @@ impl<'a> Sources<'a> {
         range: &LogRange,
         target: &ReadView,
     ) -> Result<Vec<StoredRow>, RepairError> {
-        if let Some(own) = &self.own {
+        let cut = runtime::in_place(|| target.last_cut(range.log))?;
+        if self.own.as_ref().is_some_and(|own| own.applied().unwrap_or_default().index < cut) {
+            // Its batches may be those of the other fork, so they are not rescued either.
+            self.unreadable = None;
+        } else if let Some(own) = &self.own {
             match runtime::in_place(|| own.batch_rows(range, PAGE_BYTES)) {
                 Ok(rows) => return Ok(rows),
                 Err(error) => tracing::debug!(%error, "this replica can't supply {range}"),
@@ -107,7 +126,13 @@ impl<'a> Sources<'a> {
         }
         for peer in self.peers.iter_mut().filter(|peer| !peer.is_down) {
             let node = peer.address.node_id;
-            match peer.batch_rows(self.repair, self.group, range).await {
+            let answer = peer.batch_rows(self.repair, self.group, range).await;
+            if answer.is_ok() && !peer.has_applied(cut).await {
+                tracing::info!(node, "a replica is too far behind to supply {range}");
+                peer.view = None;
+                continue;
+            }
+            match answer {
                 Ok(rows) => {
                     self.used.insert(format!("node {node}"));
                     return Ok(rows);

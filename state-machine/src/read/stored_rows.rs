@@ -1,7 +1,7 @@
 //! A state's rows in the form in which one replica repairs another.
 //!
-//! Batches never change, so each may come from any replica or from an archive. All other rows have
-//! to come from one view.
+//! Batches change only when a mirror's copy is cut, so each may come from an archive, or from any
+//! replica that has applied the same cuts. All other rows have to come from one view.
 
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -15,7 +15,7 @@ use crate::{
     planted,
     producers::Counting,
     store::Pointer,
-    types::{Incarnation, Offset},
+    types::{Incarnation, LogIndex, Offset},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -208,6 +208,13 @@ impl<V: View> Reader<V> {
         let start = range.offsets.start.max(meta.start_offset);
         let end = range.offsets.end.min(meta.next_offset);
         Ok((start < end).then_some(LogRange { log: range.log, offsets: start..end }))
+    }
+
+    /// The entry that last cut or replaced a mirror's copy, or 0. A replica that has not applied it
+    /// may have other batches at the same offsets.
+    pub fn last_cut(&self, log: Incarnation) -> Result<LogIndex, ViewError> {
+        let copy = self.stored_log(log)?.and_then(|log| log.mirroring.copy);
+        Ok(copy.map_or(LogIndex(0), |copy| copy.replaced_at))
     }
 
     /// Whether a mirrored log has another batch in the place of this one. The row is then from a
