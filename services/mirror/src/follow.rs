@@ -7,13 +7,14 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use futures::future::try_join;
-use quorate_client::copy::{Change, CreateLink, FollowPeer, LinkRole};
+use quorate_client::copy::{Change, CreateLink, Cut, FollowPeer, KnownLog, LinkRole, Open, read_batch};
 
 use crate::{
-    Error, Limits, Loss, LostTopic, Mirror, Result, Sink,
+    Error, Limits, Loss, LostLog, LostTopic, Mirror, Result, Sink,
     agreement::{Comparison, fork_between},
     links::limits_of,
     loss::{Measured, compare},
+    packer::known_log,
     site::{Site, is_copy},
 };
 
@@ -22,7 +23,8 @@ use crate::{
 pub struct Surplus {
     /// What only the copy has.
     pub loss: Loss,
-    /// The copy's records before the start of the source's logs. The next runner trims them.
+    /// The copy's records before the start of the source's logs. They are saved, because the next
+    /// runner trims them.
     pub trimmed: BTreeMap<String, Range<u64>>,
     /// The source's logs get new incarnations, because it has gone back in time and uses offsets again.
     pub forks_source: bool,
@@ -39,6 +41,49 @@ struct Plan {
 }
 
 impl Plan {
+    /// Saves the batches before the start of the source's logs, which may exist nowhere else.
+    async fn save_trimmed(&self, sink: &mut dyn Sink) -> Result<()> {
+        for (name, offsets) in &self.trimmed {
+            let log = &self.measured.logs[name];
+            let lost = LostLog {
+                name: name.clone(),
+                incarnation: log.incarnation,
+                offsets: offsets.clone(),
+                start_offset: offsets.start,
+                whole: false,
+                table: false,
+                promoted_incarnation: None,
+            };
+            let mut next_offset = offsets.start;
+            let known = KnownLog { next_offset, lacks_rows: false, last_timestamp_ms: 0, ..known_log(log) };
+            let open = Open { group: log.group, patterns: vec![name.clone()], ..Open::default() };
+            let mut export = self.copy.client.export(open, vec![known]).await?;
+            export.request(Cut { without_batches: false });
+            while next_offset < offsets.end {
+                let response = export.next().await?;
+                for change in response.changes {
+                    for mut batch in change.batches {
+                        if next_offset >= offsets.end {
+                            break;
+                        }
+                        if change.incarnation != log.incarnation || batch.first_offset > next_offset {
+                            return Err(Error::Superseded);
+                        }
+                        batch.visible_from = offsets.start;
+                        let batch = read_batch(batch)?;
+                        next_offset = batch.offsets().end;
+                        sink.save(&lost, &batch).map_err(Error::Save)?;
+                    }
+                }
+                if response.end.is_some() && next_offset < offsets.end {
+                    return Err(Error::Superseded);
+                }
+            }
+            sink.flush(&self.measured.loss).map_err(Error::Save)?;
+        }
+        Ok(())
+    }
+
     fn surplus(self) -> Surplus {
         let max_loss_ms = self.copy.rows[0].max_loss_ms;
         Surplus {
@@ -80,6 +125,7 @@ impl Mirror {
         add_link(&source, &copy).await?;
         // The old runner may have copied more meanwhile.
         let mut plan = self.plan_to_follow(Some(was_peer)).await?.ok_or(Error::Superseded)?;
+        plan.save_trimmed(sink).await?;
         if plan.forks_source {
             plan.source.change(Change::Promote(term), |row| row.term < term).await?;
             plan.measured.loss =

@@ -56,7 +56,7 @@ fn a_source_that_went_back_changes_no_copy_until_the_mirror_follows_it() {
 
     let plan = us.ok(&["mirror", "follow", "dr", "--from", &eu.profile, "--dry-run"]);
     assert!(plan.contains("l: offsets 0 to 0") && plan.contains("new incarnations"), "{plan}");
-    assert_eq!(saving(&us, "follow", "dr", &eu), "c d");
+    assert_eq!(saving(&us, "follow", "dr", &eu), "a c d");
     await_words(&us, "l", "b X Y Z");
     us.wait("no alarm", |_| !has_alarm(&us));
 }

@@ -39,7 +39,9 @@ pub async fn run(args: &RejoinArgs, global: &Global, output: Output) -> Result<(
         })
     };
     let expected = sites.mirror.surplus().await.map_err(|e| sites.failure(e))?;
-    let to_save: u64 = expected.iter().flat_map(|it| &it.loss.logs).map(lost::kept).sum();
+    let past_forks = expected.iter().flat_map(|it| &it.loss.logs).map(lost::kept);
+    let trimmed = expected.iter().flat_map(|it| it.trimmed.values()).map(|at| at.end - at.start);
+    let to_save: u64 = past_forks.chain(trimmed).sum();
     let keep = match &args.save_lost {
         _ if args.dry_run => return answer(expected.as_ref(), false),
         Some(dir) => Keep::In(dir),
@@ -59,8 +61,8 @@ pub async fn run(args: &RejoinArgs, global: &Global, output: Output) -> Result<(
 fn consequences(args: &RejoinArgs, surplus: &Surplus, is_done: bool) -> String {
     let mut text = String::new();
     if !surplus.trimmed.is_empty() {
-        text += "The source has trimmed these records, or was restored without them. They are not saved, \
-                 and its runner trims them here too. To keep them, archive them before it starts:\n";
+        text += "The source has trimmed these records, or was restored without them. Its runner trims \
+                 them here too, and --save-lost writes them to files of their own:\n";
     }
     for (log, offsets) in &surplus.trimmed {
         text += &format!("  {log}: offsets {} to {}\n", offsets.start, offsets.end - 1);
