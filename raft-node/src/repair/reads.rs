@@ -46,7 +46,9 @@ impl Repair {
             let current = |_| state.store().view()?.batch_rows(range, max_bytes);
             view.batch_rows(range, max_bytes).or_else(current)
         };
-        if let Ok(rows) = runtime::in_place(local) && is_same_fork(view, &rows) {
+        if let Ok(rows) = runtime::in_place(local)
+            && is_same_fork(view, &rows)
+        {
             return fitting(&rows, range, max_bytes);
         }
         let fetch = self.fetch(state.replica().group, view, range, max_bytes);
@@ -78,7 +80,9 @@ impl Repair {
         let mut answers: FuturesUnordered<_> = self.peers(group).into_iter().map(ask).collect();
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok(Some(rows)) if is_same_fork(view, &rows) => return Ok(fitting(&rows, range, max_bytes)?),
+                Ok(Some(rows)) if is_same_fork(view, &rows) => {
+                    return Ok(fitting(&rows, range, max_bytes)?);
+                }
                 Ok(_) => tracing::debug!("a replica may have another fork of {range}"),
                 Err(error) => tracing::debug!(%error, "a replica can't supply {range}"),
             }

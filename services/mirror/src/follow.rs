@@ -7,7 +7,9 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use futures::future::try_join;
-use quorate_client::copy::{Change, CreateLink, Cut, FollowPeer, KnownLog, LinkRole, Open, read_batch};
+use quorate_client::copy::{
+    Change, CreateLink, Cut, FollowPeer, KnownLog, LinkRole, Open, read_batch,
+};
 
 use crate::{
     Error, Limits, Loss, LostLog, LostTopic, Mirror, Result, Sink,
@@ -55,7 +57,8 @@ impl Plan {
                 promoted_incarnation: None,
             };
             let mut next_offset = offsets.start;
-            let known = KnownLog { next_offset, lacks_rows: false, last_timestamp_ms: 0, ..known_log(log) };
+            let known =
+                KnownLog { next_offset, lacks_rows: false, last_timestamp_ms: 0, ..known_log(log) };
             let open = Open { group: log.group, patterns: vec![name.clone()], ..Open::default() };
             let mut export = self.copy.client.export(open, vec![known]).await?;
             export.request(Cut { without_batches: false });
@@ -66,7 +69,8 @@ impl Plan {
                         if next_offset >= offsets.end {
                             break;
                         }
-                        if change.incarnation != log.incarnation || batch.first_offset > next_offset {
+                        if change.incarnation != log.incarnation || batch.first_offset > next_offset
+                        {
                             return Err(Error::Superseded);
                         }
                         batch.visible_from = offsets.start;

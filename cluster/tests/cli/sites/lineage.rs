@@ -241,6 +241,7 @@ fn an_old_site_that_returns_after_its_link_was_deleted_is_fenced_and_can_rejoin(
     put(&eu, "l", "lost");
     promote(&us, "dr");
     us.ok(&["mirror", "delete", "dr"]);
+    us.fails(&["mirror", "rejoin", "dr", "--from", &eu.profile, "--dry-run"], 1);
     assert_eq!(us.json(&["mirror", "status"])["links"], json!([]));
 
     let _runner = eu.run("dr", &us, &[]);

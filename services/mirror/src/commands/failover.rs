@@ -20,10 +20,12 @@ use super::{
     sites::Sites,
     time, topics,
 };
-use crate::{Loss, LostLog, LostTopic, Preview, topics::name_topics};
+use crate::{Error, Loss, LostLog, LostTopic, Preview, topics::name_topics};
 
 /// A longer list would delay the promotion, and hide the age.
 const SHOWN_LOGS: usize = 50;
+const NOT_REVIVED: &str = "if the promoted site has deleted the link, repeat this without --dry-run. \
+    That brings the link back, and only lists lost records unless you add --save-lost or --discard-lost";
 const REJOINED: &str = "The old source is a copy again.\n";
 pub const CHECK_FIRST: &str = "Check saved records before you append them at the new source: outboxes, \
                            resumed producers and workers may have repeated some there. In tables, \
@@ -238,8 +240,15 @@ pub fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) ->
 pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let name = &args.link.name;
     let sites = Sites::open(name, &args.link.from, global).await?;
-    sites.mirror.revive(|_| true).await.map_err(|e| sites.failure(e))?;
-    let is_promoted_here = sites.mirror.is_promoted_here().await.map_err(|e| sites.failure(e))?;
+    if !args.dry_run {
+        sites.mirror.revive(|_| true).await.map_err(|e| sites.failure(e))?;
+    }
+    let is_promoted_here = match sites.mirror.is_promoted_here().await {
+        Err(error @ Error::NoLink(_)) if args.dry_run => {
+            return Err(sites.failure(error).advise(NOT_REVIVED));
+        }
+        answer => answer.map_err(|e| sites.failure(e))?,
+    };
     let elsewhere = (!is_promoted_here).then_some(&sites.other_target);
     let answer = |loss: Option<&Loss>, rejoined: bool| {
         let dir = args.save_lost.as_deref().filter(|_| rejoined);
