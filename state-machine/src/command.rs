@@ -26,7 +26,7 @@ pub use crate::{
     cursor::{commands::*, commit::CommitCursor},
     group::commands::*,
     logs::commands::*,
-    mirror::commands::*,
+    mirror::{change::*, commands::*},
     placement::SetPlacement,
     producers::commands::*,
     retention::commands::*,

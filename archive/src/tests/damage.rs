@@ -63,7 +63,9 @@ async fn verification_names_each_damaged_object_and_reads_are_never_wrong() {
         let whole = store.get(&name).await.unwrap().unwrap();
         let mut flipped = whole.to_vec();
         flipped[whole.len() / 2] ^= 4;
-        let cut = whole.slice(..whole.len() - 1);
+        // The manifest is complete without its last line break.
+        let end = if name.ends_with(".json") { whole.len() - 1 } else { whole.len() };
+        let cut = whole.slice(..end - 1);
         for content in [Some(flipped.into()), Some(cut), Some(Bytes::new()), None] {
             match content {
                 Some(content) => store.put(&name, content).await.unwrap(),

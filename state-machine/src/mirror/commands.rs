@@ -1,11 +1,8 @@
-//! The commands of links and mirrors.
+//! The command that applies a source's changes to copies.
 
 use bytes::Bytes;
 
-use super::{
-    Handover, Link, LinkKey, LinkLimits, LinkName, Moment, Notice, Reshape, Role, audit, contact,
-    link, notes,
-};
+use super::{Handover, LinkName, Reshape, change::copied_number, link};
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
@@ -19,18 +16,15 @@ use crate::{
     cursor::{Cursor, CursorName},
     history::HistoryPoint,
     level::FormatLevel,
-    limits::{MAX_COPIED_NUMBER, MAX_LANES, MAX_MIRRORED_LOGS},
+    limits::{MAX_LANES, MAX_MIRRORED_LOGS},
     lineage::Lineage,
-    outcome::{Appended, Mirrored},
+    outcome::Mirrored,
     retention::Retention,
     table::{Limits, Rows},
-    types::{Incarnation, LogIndex, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
+    types::{Incarnation, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
     view::View,
 };
 
-const CHANGE_LINK: u8 = 30;
-/// [`CHANGE_LINK`], with topics' patterns and the changes from [`LinkChange::Extend`] on.
-const CHANGE_LINK_TOPICS: u8 = 64;
 const MIRROR: u8 = 31;
 /// [`MIRROR`], with what concerns its table after each log.
 const MIRROR_TABLES: u8 = 36;
@@ -40,205 +34,6 @@ const MIRROR_KAFKA: u8 = 43;
 /// Each source ends with its [`Handover`] and its lineage, each log with its [`Reshape`], and the
 /// command with its point in the source's history.
 const MIRROR_EXPIRING: u8 = 56;
-
-/// Changes the group's part of a link. Each change may be repeated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ChangeLink {
-    pub key: LinkKey,
-    pub change: LinkChange,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkChange {
-    Create {
-        peer: [u8; 16],
-        role: Role,
-        limits: LinkLimits,
-    },
-    /// Earlier runners can write nothing more.
-    StartRun,
-    /// Makes this site a copy.
-    Seal {
-        term: u64,
-    },
-    /// Makes a complete copy the source.
-    Open {
-        term: u64,
-        epoch_floor: WriterEpoch,
-    },
-    /// Makes a copy the source, whatever it lacks.
-    Promote {
-        term: u64,
-    },
-    /// The peer has saved what it lost.
-    Rejoined {
-        term: u64,
-    },
-    SetLimits(LinkLimits),
-    /// The mirror has everything up to this entry, which was made at this moment.
-    Confirm {
-        index: LogIndex,
-        at: Moment,
-    },
-    Delete,
-    /// Gives the link the patterns of the command's key, which add to its own.
-    Extend,
-    /// Tells a copy about the other site.
-    Notify(Notice),
-    /// The runner with this number has found that the source went back in time.
-    Diverge {
-        run: u64,
-    },
-    /// Keeps the role, with this peer and in a higher term.
-    Follow {
-        peer: [u8; 16],
-        term: u64,
-    },
-    /// The promoted log that is stored under this number agrees with the old site only below `end`.
-    LowerFork {
-        log: Incarnation,
-        end: Offset,
-    },
-    /// Deletes a link whose old site has not rejoined, and remembers it.
-    Retire,
-    /// Brings back the retired link to this peer.
-    Revive {
-        peer: [u8; 16],
-    },
-}
-
-impl ChangeLink {
-    /// Whether it needs [`FormatLevel::SAFEGUARDS`].
-    #[must_use]
-    pub fn concerns_topics(&self) -> bool {
-        matches!(
-            self.change,
-            LinkChange::Extend
-                | LinkChange::Notify(_)
-                | LinkChange::Diverge { .. }
-                | LinkChange::Follow { .. }
-                | LinkChange::LowerFork { .. }
-                | LinkChange::Retire
-                | LinkChange::Revive { .. }
-        ) || self.key.topics().next().is_some()
-    }
-}
-
-answer!(ChangeLink => LinkChanged(link: Option<Box<Link>>, renamed: Vec<Incarnation>, audited: Vec<Appended>));
-
-/// An epoch, a claim number or a term from another site. The rest of the range is left for this site to count on.
-fn copied_number(number: u64) -> Result<u64, Malformed> {
-    (number <= MAX_COPIED_NUMBER).then_some(number).ok_or(Malformed("a number above 2^63"))
-}
-
-impl Replicated for ChangeLink {
-    const KINDS: Kinds =
-        &[(CHANGE_LINK, FormatLevel::MIRRORS), (CHANGE_LINK_TOPICS, FormatLevel::SAFEGUARDS)];
-
-    fn encode(&self, out: &mut impl Output) {
-        out.push(if self.concerns_topics() { CHANGE_LINK_TOPICS } else { CHANGE_LINK });
-        self.key.encode(out);
-        let (kind, numbers): (u8, &[u64]) = match self.change {
-            LinkChange::Create { .. } => (0, &[]),
-            LinkChange::StartRun => (1, &[]),
-            LinkChange::Seal { term } => (2, &[term]),
-            LinkChange::Open { term, epoch_floor } => (3, &[term, epoch_floor.0]),
-            LinkChange::Promote { term } => (4, &[term]),
-            LinkChange::Rejoined { term } => (5, &[term]),
-            LinkChange::SetLimits(limits) => (6, &[limits.max_loss_ms, limits.max_age_ms]),
-            LinkChange::Confirm { index, at } => (7, &[index.0, at.clock.0, at.led_ms]),
-            LinkChange::Delete => (8, &[]),
-            LinkChange::Extend => (9, &[]),
-            LinkChange::Diverge { run } => (20, &[run]),
-            LinkChange::Follow { term, .. } => (21, &[term]),
-            LinkChange::LowerFork { log, end } => (22, &[log.0, end.0]),
-            LinkChange::Retire => (23, &[]),
-            LinkChange::Revive { .. } => (24, &[]),
-            LinkChange::Notify(notice) => (30, &[notice as u64]),
-        };
-        out.push(kind);
-        numbers.iter().for_each(|number| put_varint(out, *number));
-        if let LinkChange::Follow { peer, .. } | LinkChange::Revive { peer } = self.change {
-            out.extend_from_slice(&peer);
-        }
-        if let LinkChange::Create { peer, role, limits } = self.change {
-            out.extend_from_slice(&peer);
-            role.encode(out);
-            limits.encode(out);
-        }
-    }
-
-    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let key = LinkKey::read(input, kind == CHANGE_LINK_TOPICS)?;
-        let number = |input: &mut Input<'_>| copied_number(input.varint()?);
-        let change = match input.u8()? {
-            0 => LinkChange::Create {
-                peer: input.array()?,
-                role: Role::read(input)?,
-                limits: LinkLimits::read(input)?,
-            },
-            1 => LinkChange::StartRun,
-            2 => LinkChange::Seal { term: number(input)? },
-            3 => {
-                LinkChange::Open { term: number(input)?, epoch_floor: WriterEpoch(number(input)?) }
-            }
-            4 => LinkChange::Promote { term: number(input)? },
-            5 => LinkChange::Rejoined { term: number(input)? },
-            6 => LinkChange::SetLimits(LinkLimits::read(input)?),
-            7 => LinkChange::Confirm {
-                index: LogIndex(input.varint()?),
-                at: Moment { clock: TimestampMs(input.varint()?), led_ms: input.varint()? },
-            },
-            8 => LinkChange::Delete,
-            9 if kind == CHANGE_LINK_TOPICS => LinkChange::Extend,
-            20 if kind == CHANGE_LINK_TOPICS => LinkChange::Diverge { run: input.varint()? },
-            21 if kind == CHANGE_LINK_TOPICS => {
-                LinkChange::Follow { term: number(input)?, peer: input.array()? }
-            }
-            22 if kind == CHANGE_LINK_TOPICS => LinkChange::LowerFork {
-                log: Incarnation(input.varint()?),
-                end: Offset(input.varint()?),
-            },
-            23 if kind == CHANGE_LINK_TOPICS => LinkChange::Retire,
-            24 if kind == CHANGE_LINK_TOPICS => LinkChange::Revive { peer: input.array()? },
-            30 if kind == CHANGE_LINK_TOPICS => {
-                LinkChange::Notify(Notice::with_number(input.varint()?)?)
-            }
-            _ => return Err(Malformed("a change of a link that this build does not know")),
-        };
-        Ok(Self { key, change })
-    }
-
-    fn permission(&self) -> Permission<'_> {
-        let logs = self.key.patterns.iter().map(|pattern| (Action::Replicate, Some(&**pattern)));
-        // A group has few links, so they are the operator's to hand out.
-        let counted = matches!(
-            self.change,
-            LinkChange::Create { .. }
-                | LinkChange::Delete
-                | LinkChange::Follow { .. }
-                | LinkChange::Retire
-        );
-        Permission::all(logs.chain(counted.then_some((Action::Operate, None))))
-    }
-
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
-        let before = session.links()?.iter().find(|link| link.key.name == self.key.name).cloned();
-        let done = super::roles::apply(session, context, self)?;
-        let mut audited = Vec::new();
-        if let Ok((after, _)) = &done.result
-            && session.has(FormatLevel::SAFEGUARDS)
-        {
-            if let Some(link) = after {
-                contact::follow(session, context, self.change, before.as_ref(), link)?;
-                notes::follow(session, self.change, before.as_ref(), link);
-                super::recovery::follow(session, context, self.change, before.as_ref(), link)?;
-            }
-            audited = audit::record(session, context, before.as_ref(), after.as_deref())?;
-        }
-        Ok(done.map(|(link, renamed)| (link, renamed, audited)))
-    }
-}
 
 /// Applies a source's changes to copies: all of them, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]

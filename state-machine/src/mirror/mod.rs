@@ -3,7 +3,7 @@
 //! Each group of both clusters has a [`Link`]. Its role says which site writes, and its term which of two sites has the
 //! later word. A copy shows its source's incarnation, and is stored under one of its own.
 //!
-//! - `link`: a link and its row; `commands`: the two commands.
+//! - `link`: a link and its row; `change`, `commands`: the commands for links and for copies.
 //! - `roles`: creating a link, and changing the writing site.
 //! - `update`: applying a source's changes to copies.
 //! - `reshape`: cutting a copy at a fork, and refilling what it lacks.
@@ -15,6 +15,7 @@
 //! - `audit`, `notes`: what is recorded for operators.
 
 mod audit;
+pub(crate) mod change;
 pub(crate) mod commands;
 pub(crate) mod contact;
 mod handover;

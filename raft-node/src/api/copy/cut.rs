@@ -92,10 +92,10 @@ impl Known {
     }
 
     fn matches(&self, name: &LogName) -> bool {
-        self.patterns.iter().any(|pattern| pattern.contain(name.as_str()))
-            && !(self.for_link && name.as_str() == AUDIT_LOG)
-            && !self.excluded.iter().any(|pattern| pattern.contain(name.as_str()))
-            && !self.stays_here(name)
+        let is_selected = self.patterns.iter().any(|pattern| pattern.contain(name.as_str()));
+        let is_excluded = self.excluded.iter().any(|pattern| pattern.contain(name.as_str()));
+        let is_local = (self.for_link && name.as_str() == AUDIT_LOG) || self.stays_here(name);
+        is_selected && !is_excluded && !is_local
     }
 
     fn stays_here(&self, name: &LogName) -> bool {
