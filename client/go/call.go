@@ -179,7 +179,7 @@ func tryOnce[T any](
 	attempt func(context.Context, endpoint) (T, *Error),
 ) (T, *Error) {
 	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := c.limitAttempt(ctx, to, timeout)
 	defer cancel()
 	answer, err := attempt(limited, to)
 	if call.requested == nil {

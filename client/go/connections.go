@@ -45,6 +45,7 @@ type connections struct {
 type connection struct {
 	channel *grpc.ClientConn
 	stub    pb.LogServiceClient
+	line    *line
 	// Why it could not be made. Also closes it.
 	failure func() string
 }
@@ -114,11 +115,12 @@ func (c *connections) to(to endpoint) (*connection, *Error) {
 	if known, ok := c.open[to]; ok {
 		return known, nil
 	}
+	line := &line{TransportCredentials: c.security.credentials(to)}
 	observer := markObserver{c.guard, to}
 	channel, err := grpc.NewClient("passthrough:///"+to.hostPort,
-		grpc.WithTransportCredentials(c.security.credentials(to)),
+		grpc.WithTransportCredentials(line),
 		grpc.WithContextDialer(c.dial),
-		grpc.WithUnaryInterceptor(observer.unary),
+		grpc.WithChainUnaryInterceptor(observer.unary, interceptAttempt),
 		grpc.WithStreamInterceptor(observer.stream),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
@@ -142,7 +144,7 @@ func (c *connections) to(to endpoint) (*connection, *Error) {
 		_, err := stub.DescribeLog(ctx, &pb.DescribeLogRequest{})
 		return plainly(fromStatus(err, false, to).Message) + c.security.problem(to)
 	})
-	made := &connection{channel, stub, failure}
+	made := &connection{channel, stub, line, failure}
 	c.open[to] = made
 	return made, nil
 }

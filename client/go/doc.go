@@ -58,6 +58,7 @@
 //	retry, routing           whether, when and where to try again; which node leads
 //	replicas                 which replica a read goes to
 //	connections, endpoint    the connections to nodes
+//	line, attempt            the progress of slow transfers, and the timeouts that count from it
 //	security, token          which nodes the client trusts, and how it authenticates
 //	errors, kind             what failed calls return
 //	position, consistency    types that many calls share

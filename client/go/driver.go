@@ -53,7 +53,7 @@ type driver struct {
 	hints    hints
 	// The oldest batch is appended, and this names the nodes that lack it.
 	copiesMissing *Error
-	// The last answer, or the last request while no answer was due.
+	// The last answer or progress of a slow transfer, or the last request while no answer was due.
 	alive time.Time
 	// The last answer of the log.
 	answered time.Time
@@ -390,6 +390,10 @@ func (d *driver) answerTimeout() time.Duration {
 }
 
 func (d *driver) onSilence() *Error {
+	if left := d.client.extension(d.endpoint, d.answerTimeout()); left > 0 {
+		d.alive = time.Now().Add(left - d.answerTimeout())
+		return nil
+	}
 	err := broken(EffectUnknown, "no answer for %v", d.answerTimeout()).at(d.endpoint)
 	d.silences++
 	return d.lost(err, true)

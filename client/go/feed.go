@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -163,6 +164,7 @@ func (c *Client) begin(
 func (f *feed) next(ctx context.Context, request func() streamRequest) (*pb.ReadResponse, *Error) {
 	timer := time.NewTimer(f.idle)
 	defer timer.Stop()
+	var extension time.Duration
 	for {
 		if f.client.root.Err() != nil {
 			return nil, closedError()
@@ -183,7 +185,8 @@ func (f *feed) next(ctx context.Context, request func() streamRequest) (*pb.Read
 			}
 			continue
 		}
-		timer.Reset(f.idle)
+		timer.Reset(cmp.Or(extension, f.idle))
+		extension = 0
 		select {
 		case message := <-f.stream.messages:
 			if message.err == nil {
@@ -204,6 +207,9 @@ func (f *feed) next(ctx context.Context, request func() streamRequest) (*pb.Read
 				return nil, err
 			}
 		case <-timer.C:
+			if extension = f.client.extension(f.endpoint, f.idle); extension > 0 {
+				continue
+			}
 			if err := f.broke(broken(EffectNone, "nothing came for %v", f.idle).at(f.endpoint)); err != nil {
 				return nil, err
 			}
@@ -266,7 +272,7 @@ func (f *feed) reopen(ctx context.Context, request streamRequest) (*pb.ReadRespo
 	if err := f.client.steer(readCall(f.log, f.requested), &f.endpoint); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(f.client.timeout, f.idle))
+	ctx, cancel := f.client.limitAttempt(ctx, f.endpoint, min(f.client.timeout, f.idle))
 	defer cancel()
 	stream, first, err := f.client.begin(ctx, f.endpoint, f.requested, request)
 	if err != nil {

@@ -9,6 +9,9 @@ const PAUSE_MS = [50, 2_000] as const;
 /** How long a gateway may need for an answer before another attempt is made. */
 const ATTEMPT_MS = 15_000;
 
+/** A shorter body needs only a small part of an attempt, even at 20 kB/s. */
+const LARGE_BODY = 32_768;
+
 /** Timers with a longer delay fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
@@ -52,16 +55,21 @@ export async function call<T>(
   let doubtful = false;
   // The gateway's last refusal, which says more than an attempt that the deadline cuts short.
   let refusal: QuorateError | undefined;
+  let attemptMs = ATTEMPT_MS;
   try {
     for (let attempt = 0; ; attempt++) {
       const gateway = transport.gateways.choose(request.path);
       const connection = new Connection(request.signal);
       try {
-        return await connection.within(Math.min(deadline - Date.now(), ATTEMPT_MS + waitMs), async () =>
+        return await connection.within(Math.min(deadline - Date.now(), attemptMs + waitMs), async () =>
           read(await connection.send(transport, gateway, request), connection),
         );
       } catch (thrown) {
         request.signal?.throwIfAborted();
+        if (isTimeout(thrown) && (connection.answering || (request.body?.length ?? 0) >= LARGE_BODY)) {
+          // The line may be slow, and `fetch` does not show the progress of an upload.
+          attemptMs *= 2;
+        }
         let error = transport.gateways.review(gateway, request.path, classify(thrown, gateway, request));
         if (thrown instanceof QuorateError) {
           refusal = thrown;
@@ -107,6 +115,8 @@ export function withJson(request: Request, body: object): Request {
  * It avoids `AbortSignal.any`, because Node 20 garbage-collects a timeout signal that only this refers to.
  */
 export class Connection {
+  /** Whether the answer has begun to arrive. */
+  answering = false;
   readonly #controller = new AbortController();
   readonly #signal: AbortSignal | undefined;
   readonly #forward = (): void => { this.#controller.abort(this.#signal?.reason); };
@@ -128,6 +138,7 @@ export class Connection {
     signal.throwIfAborted();
     const { method, path, body = null } = request;
     const response = await transport.fetch(gateway.url + path, { method, headers, body, signal, cache: "no-store" });
+    this.answering = true;
     if (!response.ok) {
       throw await refusal(response);
     }
@@ -204,7 +215,7 @@ export function classify(thrown: unknown, gateway: Gateway | undefined, request:
   }
   // The request or its answer was lost on the way.
   const effect = request.method === "GET" || request.readOnly === true ? "NONE" : "UNKNOWN";
-  if (thrown instanceof DOMException && thrown.name === "TimeoutError") {
+  if (isTimeout(thrown)) {
     return failure("DEADLINE", effect, "the gateway did not answer in time", thrown);
   }
   const cause = thrown instanceof Error && thrown.cause instanceof Error ? thrown.cause : thrown;
@@ -216,6 +227,10 @@ export function classify(thrown: unknown, gateway: Gateway | undefined, request:
   }
   const advice = `if it runs, start it with --allow-origin ${location.origin}`;
   return new QuorateError({ ...error.problem, advice }, { cause: thrown });
+}
+
+function isTimeout(thrown: unknown): boolean {
+  return thrown instanceof DOMException && thrown.name === "TimeoutError";
 }
 
 /** The pause after attempt number `attempt`, from 0. */
