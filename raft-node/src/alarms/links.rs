@@ -46,6 +46,9 @@ pub struct Link {
     /// At a source: the time without contact with the mirror.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
+    /// There was no contact, and `silent_ms` counts from the node's start or change of role.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_contact_yet: bool,
     /// `None`: no silence raises an alarm.
     #[serde(skip)]
     pub max_silence_ms: Option<u64>,
@@ -92,6 +95,11 @@ impl Link {
             max_loss_ms: sources.iter().map(|row| row.max_loss_ms).filter(|ms| *ms != 0).min(),
             problem: runner.map(|runner| runner.problem.clone()).filter(|text| !text.is_empty()),
             silent_ms: sources.iter().filter_map(|row| Some(row.contact?.silent_ms)).max(),
+            no_contact_yet: sources
+                .iter()
+                .filter_map(|row| row.contact)
+                .max_by_key(|it| it.silent_ms)
+                .is_some_and(|it| it.none_yet),
             max_silence_ms: sources.iter().map(|row| row.max_age_ms).filter(|ms| *ms != 0).min(),
             must_rejoin: copies.iter().any(|row| row.notice() == LinkNotice::Overruled),
             has_just_skipped: rows

@@ -65,6 +65,14 @@ impl Error {
         }
     }
 
+    /// Whether a site, or one of its groups, did not answer.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(
+            self.kind(),
+            Some(ErrorKind::Unavailable | ErrorKind::Deadline | ErrorKind::NotLeader)
+        )
+    }
+
     /// Whether the link is no longer as the caller found it.
     pub(crate) fn is_outdated(&self) -> bool {
         matches!(self, Self::Superseded | Self::Split)

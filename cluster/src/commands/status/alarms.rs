@@ -63,5 +63,7 @@ fn line(alarm: &Alarm, more: Vec<u32>) -> String {
     } else {
         format!(" Also affected: {}.", name_groups(more))
     };
-    format!("{level}{since}: {}{more} {}\n", alarm.text, alarm.action)
+    let lacks_node = alarm.name.starts_with("disk_f") && alarm.node_id != 0;
+    let node = if lacks_node { format!(" on node {}", alarm.node_id) } else { String::new() };
+    format!("{level}{since}{node}: {}{more} {}\n", alarm.text, alarm.action)
 }

@@ -27,6 +27,9 @@ pub(super) struct LinkView<'a> {
     /// At a source: for how long this node has not heard of the mirror.
     #[serde(skip_serializing_if = "Option::is_none")]
     silent_ms: Option<u64>,
+    /// There was no contact, and `silent_ms` counts from the node's start or change of role.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    no_contact_yet: bool,
     /// Why the runner can't copy.
     problem: Option<&'a str>,
 }
@@ -57,6 +60,11 @@ pub(super) fn of(status: &StatusResponse) -> Vec<LinkView<'_>> {
             skipped_records: rows.iter().map(|row| row.skipped_records).sum(),
             unconfirmed_ms: rows.iter().filter_map(|row| row.unconfirmed_ms).max(),
             silent_ms: rows.iter().filter_map(|row| Some(row.contact?.silent_ms)).max(),
+            no_contact_yet: rows
+                .iter()
+                .filter_map(|row| row.contact)
+                .max_by_key(|it| it.silent_ms)
+                .is_some_and(|it| it.none_yet),
             problem: runner.map(|runner| runner.problem.as_str()).filter(|text| !text.is_empty()),
         }
     });
@@ -89,7 +97,13 @@ pub(super) fn table(answers: &[NodeAnswer]) -> Table {
                 link.behind_records.map_or_else(absent, Cell::from),
                 link.skipped_records.into(),
                 link.unconfirmed_ms.map_or("-".into(), time),
-                link.silent_ms.map_or("-".into(), time),
+                match link.silent_ms {
+                    Some(ms) if link.no_contact_yet => {
+                        let silence = units::duration(Duration::from_millis(ms));
+                        format!("none in {silence}").into()
+                    }
+                    silent_ms => silent_ms.map_or("-".into(), time),
+                },
             ]);
         }
     }
@@ -136,7 +150,7 @@ mod tests {
                 ..row("c", LinkRole::Source, None, "")
             },
         ];
-        let answers = [node];
+        let mut answers = [node];
         let want = "\
 NODE  LINK  ROLE        AGE   BEHIND  SKIPPED  UNCONFIRMED  LAST CONTACT
    1  a     copy     250 ms        0        4            -             -
@@ -145,5 +159,7 @@ NODE  LINK  ROLE        AGE   BEHIND  SKIPPED  UNCONFIRMED  LAST CONTACT
 ";
         assert_eq!(table(&answers).render(false), want);
         assert_eq!(problems(&answers), "link b: its runner reports \"down\\u{1b}[2J\"\n");
+        answers[0].status.as_mut().unwrap().links[4].contact.as_mut().unwrap().none_yet = true;
+        assert!(table(&answers).render(false).contains("none in 300 ms"));
     }
 }

@@ -45,6 +45,11 @@ fn sites_are_identical_under_load_until_a_promotion_forks_them() {
     assert_eq!(found["differences"].as_array().map(Vec::len), Some(1), "{found}");
     assert_eq!(found["differences"][0]["offset"], 3);
     assert_eq!(found["unverified"][0]["log"], "t");
+
+    let rejoined = us.ok(&["mirror", "rejoin", "dr", "--from", &eu.profile, "--discard-lost"]);
+    assert!(rejoined.contains("mirror run"), "{rejoined}");
+    let found = answer(&us, &["mirror", "verify", "dr", "--from", &eu.profile], 1);
+    assert_eq!(found["differences"], json!([]));
 }
 
 /// Copies the logs of a site with one group as a faulty runner would.

@@ -33,6 +33,9 @@ fn a_runner_starts_although_a_group_of_the_source_has_no_replica() {
     let switch = ["mirror", "switch", "dr", "--from", &source.profile, "--timeout", "1s"];
     let refusal = copy.fails(&switch, 1);
     assert!(refusal.contains("nothing was changed"), "{refusal}");
+    copy.wait("the cause in the refusal", |c| {
+        text(&c.quorate(&switch).stderr).contains("no majority in group")
+    });
 }
 
 #[test]

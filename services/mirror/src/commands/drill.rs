@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use futures::future::LocalBoxFuture;
-use quorate_client::{ErrorKind, copy::LinkRole};
+use quorate_client::copy::LinkRole;
 use quorate_kit::{
     exit::{Exit, Failure},
     findings::Report,
@@ -13,13 +13,18 @@ use quorate_kit::{
     sdk, shell,
 };
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::{
     checks::{self, Outcome, Purpose},
     sites::Sites,
     time,
 };
-use crate::{Error, Result, site::Site};
+use crate::{Error, Result, Role, site::Site};
+
+/// After a split, a runner leaves the link and begins a new run within this time.
+const RUNNER_RESTART: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(500);
 
 /// Check that a link's mirror could take over.
 #[derive(Clone, Debug, Args)]
@@ -55,7 +60,15 @@ pub fn run<'a>(
 ) -> LocalBoxFuture<'a, Result<Exit, Failure>> {
     Box::pin(async move {
         let name = &args.name;
-        let Outcome { report, age_ms } = check(args, global, output).await?;
+        let began = Instant::now();
+        let Outcome { report, age_ms, .. } = loop {
+            let outcome = check(args, global, output).await?;
+            let age = Duration::from_millis(outcome.age_ms.unwrap_or(0));
+            if !outcome.awaits_runner || age.max(began.elapsed()) >= RUNNER_RESTART {
+                break outcome;
+            }
+            sleep(POLL).await;
+        };
         let age = age_ms.map_or_else(|| "unknown".to_owned(), time);
         let mut summary = format!("The proven age of the mirror of {name} is {age}.\n");
         if args.from.is_none() {
@@ -74,7 +87,7 @@ async fn check(args: &LinkDrillArgs, global: &Global, output: Output) -> Result<
             return Err(Failure::refused(format!("this site is the source of link {name:?}"))
                 .advise("name the mirror's profile with --from"));
         }
-        return Ok(checks::of_mirror(&site, purpose, output).await?);
+        return Ok(checks::of_mirror(&site, None, purpose, output).await?);
     };
     let sites = Sites::open(name, from, global).await?;
     let checked = async {
@@ -89,18 +102,50 @@ async fn check(args: &LinkDrillArgs, global: &Global, output: Output) -> Result<
                 format!("quorate mirror extend --from {} {}", sites.profile, shell::operand(name));
             report.fail("an extension of the link is unfinished").fix(extend);
         }
-        Err(error) if is_outage(&error) => {
-            let finding = report.fail(format!("a site is unavailable: {}", sites.failure(error)));
+        Err(error) if error.is_outage() => {
+            let cause = sites.diagnose(error).await.what;
+            let finding = report.fail(format!("a site is unavailable: {cause}"));
             finding.fix("quorate status").fix(sites.other_target.qualify("quorate status"));
+            return Ok(Box::pin(during_outage(&sites, name, report, purpose, output)).await);
         }
         other => return other.map_err(|error| sites.failure(error)),
     }
-    Ok(Outcome { report, age_ms: None })
+    Ok(Outcome { report, age_ms: None, awaits_runner: false })
 }
 
-fn is_outage(error: &Error) -> bool {
-    matches!(
-        error.kind(),
-        Some(ErrorKind::Unavailable | ErrorKind::Deadline | ErrorKind::NotLeader)
-    )
+/// Adds what the mirror alone can tell to a report that already names the outage.
+async fn during_outage(
+    sites: &Sites,
+    name: &str,
+    mut report: Report,
+    purpose: Purpose,
+    output: Output,
+) -> Outcome {
+    let targets = [None, Some(&sites.other_target)];
+    for (client, target) in sites.quick_clients().iter().zip(targets) {
+        let Ok(status) = crate::status(client).await else { continue };
+        let copy = status.links.iter().find(|link| link.name == name && link.role == Role::Copy);
+        let Some(link) = copy else { continue };
+        let checked = async {
+            let site = Site::read(client, name, true).await?.complete()?;
+            checks::of_mirror(&site, target, purpose, output).await
+        };
+        let command = |text: &str| target.map_or_else(|| text.to_owned(), |it| it.qualify(text));
+        match checked.await {
+            Ok(mut outcome) => {
+                let promote = format!("quorate mirror promote {}", shell::operand(name));
+                let what =
+                    "only the mirror was checked. If the source is lost, preview a promotion";
+                report.warn(what).fix(command(&promote));
+                outcome.report.findings.append(&mut report.findings);
+                report = outcome.report;
+            }
+            Err(error) => {
+                let what = format!("the other checks could not be made: {error}");
+                report.warn(what).fix(command("quorate status"));
+            }
+        }
+        return Outcome { report, age_ms: link.age_ms, awaits_runner: false };
+    }
+    Outcome { report, age_ms: None, awaits_runner: false }
 }

@@ -26,7 +26,6 @@ use crate::{Error, Loss, LostLog, LostTopic, Preview, topics::name_topics};
 const SHOWN_LOGS: usize = 50;
 const NOT_REVIVED: &str = "if the promoted site has deleted the link, repeat this without --dry-run. \
     That brings the link back, and only lists lost records unless you add --save-lost or --discard-lost";
-const REJOINED: &str = "The old source is a copy again.\n";
 pub const CHECK_FIRST: &str = "Check saved records before you append them at the new source: outboxes, \
                            resumed producers and workers may have repeated some there. In tables, \
                            the commands skip and list keys that changed after the promotion.\n";
@@ -250,15 +249,23 @@ pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Resul
         answer => answer.map_err(|e| sites.failure(e))?,
     };
     let elsewhere = (!is_promoted_here).then_some(&sites.other_target);
+    let next_step = format!(
+        "The old source is a copy again. It catches up only while a runner is running; if none is, \
+         start `quorate mirror run --from {} {}`.\n",
+        sites.profile,
+        shell::operand(name)
+    );
     let answer = |loss: Option<&Loss>, rejoined: bool| {
         let dir = args.save_lost.as_deref().filter(|_| rejoined);
+        let has_saved = dir.is_some()
+            && loss.is_some_and(|loss| loss.logs.iter().any(|log| lost::kept(log) > 0));
         let none = Loss { sealed: true, ..Loss::default() };
         let mut document = loss_document(loss.unwrap_or(&none), dir);
         (document["name"], document["rejoined"]) = (json!(name), json!(rejoined));
         output.answer(&document, || match loss.map(|loss| loss_text(loss, dir, elsewhere)) {
             None => format!("{name} has no lost records that are waiting to be saved.\n"),
-            Some(text) if dir.is_some() => text + REJOINED + CHECK_FIRST,
-            Some(text) if rejoined => text + REJOINED,
+            Some(text) if has_saved => text + next_step.as_str() + CHECK_FIRST,
+            Some(text) if rejoined => text + next_step.as_str(),
             Some(text) => text + "Nothing was changed.\n",
         })
     };

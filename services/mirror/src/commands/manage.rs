@@ -80,13 +80,14 @@ pub async fn set(args: &SetArgs, global: &Global, output: Output) -> Result<(), 
 pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let SwitchArgs { link: args, allow_partial_topics, skip_checks } = args;
     let sites = Sites::open(&args.name, &args.from, global).await?;
-    let not_begun = |error| match error {
-        Error::Client(_) => {
-            sites.failure(error).at("a switch needs every group of both sites; nothing was changed")
+    let (here, other) = match sites.mirror.sites(true).await {
+        Ok(both) => both,
+        Err(error @ Error::Client(_)) => {
+            let failure = sites.diagnose(error).await;
+            return Err(failure.at("a switch needs every group of both sites; nothing was changed"));
         }
-        _ => error.into(),
+        Err(error) => return Err(error.into()),
     };
-    let (here, other) = sites.mirror.sites(true).await.map_err(not_begun)?;
     // An interrupted switch has stopped the writers, so nothing may keep it from finishing.
     let is_beginning = other.feeds(&here) && !other.rows.iter().any(is_copy);
     let mut findings = Vec::new();

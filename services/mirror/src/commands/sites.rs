@@ -1,6 +1,6 @@
 //! The clients of both sites, and errors that say which site they concern.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use quorate_client::{Client, Effect};
 use quorate_kit::{
@@ -10,8 +10,12 @@ use quorate_kit::{
     profile, sdk, shell,
     target::Target,
 };
+use quorate_proto::groups::name_groups;
 
-use crate::{Error, Mirror};
+use crate::{Error, Mirror, status::missing_groups};
+
+/// A command that has already timed out must not wait as long again for the cause.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 
 const PROFILE: &str = "the other site's profile needs endpoints = [\"HOST:PORT\"]; for TLS, add ca, \
                        and either token_file or certificate and key";
@@ -51,6 +55,35 @@ impl Sites {
             profile: shell::path(from),
             other_target: Target::of_profile(from),
         })
+    }
+
+    /// Clients of this site and the other one, for finding the cause of an outage.
+    pub fn quick_clients(&self) -> [Client; 2] {
+        [&self.mirror.here, &self.other].map(|client| client.with_timeout(DIAGNOSIS_TIMEOUT))
+    }
+
+    /// Like [`Self::failure`], but it names the groups that have no majority.
+    pub async fn diagnose(&self, error: Error) -> Failure {
+        if !error.is_outage() {
+            return self.failure(error);
+        }
+        let mut failure = self.failure(error);
+        let [here, other] = self.quick_clients();
+        for (client, site, status) in [
+            (here, "this site", "quorate status".to_owned()),
+            (other, "the other site", self.other_target.qualify("quorate status")),
+        ] {
+            // The original error already describes a site that doesn't answer at all.
+            if let Ok(missing) = Box::pin(missing_groups(&client)).await
+                && !missing.is_empty()
+            {
+                failure.what = format!("{site} has no majority in {}", name_groups(missing));
+                return failure.advise(format!(
+                    "`{status}` shows which voters are down; start them, and repeat"
+                ));
+            }
+        }
+        failure
     }
 
     /// The usual advice names options such as `--ca`, which don't apply to the other site.

@@ -143,7 +143,8 @@ impl Checks<'_> {
         self.format_level(&mut report);
         self.archive_reads(&mut report).await;
         self.space(&mut report);
-        Ok(Outcome { report, age_ms: self.mirror.link.age_ms })
+        let link = &self.mirror.link;
+        Ok(Outcome { report, age_ms: link.age_ms, awaits_runner: link.runner.is_none() })
     }
 }
 
@@ -151,6 +152,8 @@ pub struct Outcome {
     pub report: Report,
     /// The mirror's proven age.
     pub age_ms: Option<u64>,
+    /// The result may change as soon as a runner reports.
+    pub awaits_runner: bool,
 }
 
 /// All checks, at either site.
@@ -172,8 +175,13 @@ pub async fn of_both(
 }
 
 /// The checks that need no source.
-pub async fn of_mirror(site: &Site, purpose: Purpose, output: Output) -> Result<Outcome> {
-    let mirror = Side::read(site, None, String::new()).await?;
+pub async fn of_mirror(
+    site: &Site,
+    target: Option<&Target>,
+    purpose: Purpose,
+    output: Output,
+) -> Result<Outcome> {
+    let mirror = Side::read(site, target, String::new()).await?;
     Checks { purpose, mirror, source: None, output }.run().await
 }
 
@@ -200,7 +208,7 @@ pub async fn before_switch(
 pub async fn before_promotion(client: &Client, name: &str, force: bool, output: Output) -> Report {
     let checked = async {
         let site = Site::read(client, name, true).await?.complete()?;
-        of_mirror(&site, Purpose::Promotion, output).await
+        of_mirror(&site, None, Purpose::Promotion, output).await
     };
     OptionFuture::from((!force).then_some(checked)).await.map(advisory).unwrap_or_default()
 }

@@ -12,7 +12,10 @@ use quorate_kit::{
 use quorate_proto::alarms;
 
 use super::{super::time, Checks, Side};
-use crate::{Role, site::Site};
+use crate::{
+    Role,
+    site::{Site, is_copy},
+};
 
 /// A node that is down must not hold up a switch for long.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -136,7 +139,9 @@ impl Checks<'_> {
         let source = self.source.as_ref().map_or(Role::Source, |source| source.link.role);
         if source == Role::Forced {
             let what = "the old site has not rejoined after a promotion, so nothing is copied";
-            report.fail(what).fix(self.link_command("rejoin --save-lost lost"));
+            let writes = !mirror.site.rows.iter().all(is_copy);
+            let also = if writes { ", and it still accepts appends" } else { "" };
+            report.fail(format!("{what}{also}")).fix(self.link_command("rejoin --save-lost lost"));
         } else if source == Role::Copy || mirror.link.role == Role::Copy && self.is_sealing() {
             report.fail("a switch is unfinished").fix(self.link_command("switch"));
         } else if source != Role::Source || mirror.link.role != Role::Copy {

@@ -99,7 +99,10 @@ pub async fn run(args: &VerifyArgs, global: &Global, output: Output) -> Result<E
     let name = &args.link.name;
     let sites = Sites::open(name, &args.link.from, global).await?;
     let failure = |error| sites.failure(error);
-    let (here, other) = sites.mirror.sites(true).await.map_err(failure)?;
+    let (here, other) = match sites.mirror.sites(true).await {
+        Ok(both) => both,
+        Err(error) => return Err(sites.diagnose(error).await),
+    };
     let is_source = inventory::is_source(&here, &other);
     let [source, mirror] = if is_source { [&here, &other] } else { [&other, &here] };
     let found = Verifier { source, mirror, args, output }.compare().await.map_err(failure)?;
@@ -147,6 +150,11 @@ impl Verifier<'_> {
         let after = self.inventory(self.source, only).await?;
         let mut found = Comparison::default();
         state::compare([&before, &copies, &after], has_caught_up, &mut found);
+        if self.source.is_forced() {
+            state::before_rejoin(&after, &copies, &mut found);
+        } else if !has_caught_up && self.source.feeds(self.mirror) && !self.mirror.has_diverged() {
+            state::before_copying(&after, &copies, &mut found);
+        }
         let total = copies.values().map(|log| log.info.total_bytes()).sum();
         let progress = Progress::bytes(self.output, Some(total));
         content::compare([self.source, self.mirror], [&after, &copies], &progress, &mut found)

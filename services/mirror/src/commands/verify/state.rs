@@ -14,6 +14,8 @@ use super::{
 };
 
 const BEHIND: &str = "the mirror has not caught up, so only what it has was compared";
+const NOT_COPIED: &str =
+    "it has not been copied from this source yet; check that a runner is running";
 
 /// The offset below which two logs should have the same records. `None`: they are unrelated.
 pub fn common_until(one: &LogInfo, other: &LogInfo) -> Option<u64> {
@@ -59,6 +61,27 @@ pub(super) fn compare(views: [&Inventory; 3], has_caught_up: bool, found: &mut C
             found.suspected.extend(lag);
         } else if !lag.is_empty() {
             found.unverified.insert(name.clone(), BEHIND);
+        }
+    }
+}
+
+/// Nothing is copied after a promotion, so lag doesn't explain a log that only the old site has.
+pub(super) fn before_rejoin(originals: &Inventory, copies: &Inventory, found: &mut Comparison) {
+    for (name, copy) in copies {
+        if originals.get(name).is_none_or(|log| common_until(&log.info, &copy.info).is_none()) {
+            found.unverified.remove(name);
+            let what = "the old site has this log, and the source lacks it".to_owned();
+            found.certain.push(Difference { log: name.clone(), kind: "log", offset: None, what });
+        }
+    }
+}
+
+/// After a rejoin, a copy keeps its old incarnation until a runner reaches it.
+pub(super) fn before_copying(originals: &Inventory, copies: &Inventory, found: &mut Comparison) {
+    for (name, copy) in copies {
+        if originals.get(name).is_some_and(|log| log.info.incarnation != copy.info.incarnation) {
+            found.certain.retain(|difference| difference.log != *name);
+            found.unverified.insert(name.clone(), NOT_COPIED);
         }
     }
 }
