@@ -192,7 +192,7 @@ fn attention(
     archive: &Archive,
 ) -> Vec<String> {
     let command = |subcommand| args.location.store.command(subcommand, archive);
-    let run = args.location.store.run_command(archive);
+    let run = args.location.store.run_command(archive, document.has_tokens);
     let mut found = Vec::new();
     // A missing group explains the exposure, and has a line of its own.
     let has_all_groups = document.missing_groups.is_empty();
@@ -224,7 +224,7 @@ fn attention(
         ));
     }
     if let Some(Failure { what, advice, .. }) =
-        args.location.store.partial_failure(archive, &document.partial_topics)
+        args.location.store.partial_failure(archive, &document.partial_topics, document.has_tokens)
     {
         found.push(format!("Topics are incomplete: {what}; {}.", advice.unwrap_or_default()));
     }
@@ -250,7 +250,7 @@ fn attention(
     if document.lacks_principals && document.patterns.iter().any(|pattern| pattern == "*") {
         found.push(
             "The principals are not archived. The archiver needs read on _quorate/audit; with \
-             --tokens or nodes before release 0.9.0, it needs access."
+             --tokens or nodes before release 0.9.0, it needs access. Group 0 must be available."
                 .into(),
         );
     }

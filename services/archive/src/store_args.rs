@@ -114,8 +114,8 @@ impl StoreArgs {
     }
 
     /// The `quorate archive run` that continues an archive in this store, as a part of a sentence.
-    pub(crate) fn run_command(&self, archive: &Archive) -> String {
-        self.run_with(archive, &archive.manifest().patterns)
+    pub(crate) fn run_command(&self, archive: &Archive, tokens: bool) -> String {
+        self.run_with(archive, &archive.manifest().patterns, tokens)
     }
 
     /// Names the `topics` that an archive covers in part, and the command that extends it.
@@ -123,27 +123,53 @@ impl StoreArgs {
         &self,
         archive: &Archive,
         topics: &BTreeSet<String>,
+        tokens: bool,
     ) -> Option<Failure> {
         let names = topics.iter().cloned().reduce(|all, next| format!("{all}, {next}"))?;
         let what = printable(&format!("the archive covers only some partitions of {names}"));
-        let run = self.run_with(archive, &patterns::extended(&archive.manifest().patterns, topics));
+        let run = self.run_with(
+            archive,
+            &patterns::extended(&archive.manifest().patterns, topics),
+            tokens,
+        );
         Some(Failure::refused(what).advise(format!(
             "to extend it permanently, start the archiver with these patterns: {run}"
         )))
     }
 
-    fn run_with(&self, archive: &Archive, patterns: &[String]) -> String {
-        at_its_cluster(archive, &self.run_arguments(archive, patterns))
+    fn run_with(&self, archive: &Archive, patterns: &[String], tokens: bool) -> String {
+        at_its_cluster(archive, &self.run_arguments(archive, patterns, tokens))
     }
 
     /// What follows `quorate` in the command that continues an archive with these patterns.
-    pub(crate) fn run_arguments(&self, archive: &Archive, patterns: &[String]) -> String {
+    pub(crate) fn run_arguments(
+        &self,
+        archive: &Archive,
+        patterns: &[String],
+        tokens: bool,
+    ) -> String {
         let words = ["archive", "run", "--to", archive.location()].map(str::to_owned);
         let logs = patterns.iter().map(|pattern| format!("--logs={pattern}"));
         let excluded = archive.manifest().excluded.iter();
         let logs = logs.chain(excluded.map(|pattern| format!("--exclude={pattern}")));
-        shell::command(words.into_iter().chain(logs).chain(self.words()))
+        let tokens = tokens.then(|| "--tokens".to_owned());
+        shell::command(words.into_iter().chain(logs).chain(self.words()).chain(tokens))
     }
+}
+
+/// Whether the archiver ran with `--tokens`. A chain's first round stands in for a damaged last one.
+pub(crate) async fn has_tokens(archive: &Archive) -> Result<bool, Failure> {
+    let chains = archive.chains().await.map_err(failure)?;
+    for chain in chains.iter().rev().filter(|chain| chain.last_round > 0) {
+        for round in [chain.last_round, 1] {
+            match archive.point(chain.number, round).await {
+                Ok(point) => return Ok(point.header().has_tokens),
+                Err(Error::Damaged(_) | Error::NoSuchRound { .. }) => {}
+                Err(error) => return Err(failure(error)),
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// A command for the cluster of an archive, which records only that cluster's id. The cluster in

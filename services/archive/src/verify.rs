@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use crate::{
     args::{self, Location},
-    gaps,
-    store_args::{failure, printable},
+    chains, gaps,
+    store_args::{failure, has_tokens, printable},
 };
 
 #[derive(Default, Serialize)]
@@ -44,8 +44,12 @@ pub async fn run(args: &Location, global: &Global, output: Output) -> Result<Exi
     let mut run_command = None;
     let damage = match Archive::open_damaged(store).await {
         Ok(archive) => {
-            let run_command = run_command.insert(args.store.run_command(&archive));
-            check(&archive, run_command, &mut document, output).await?
+            let first_run = args.store.run_command(&archive, false);
+            let found = check(&archive, &first_run, &mut document, output).await?;
+            if !found.is_empty() && needs_replacement(&archive, &found).await? {
+                run_command = Some(args.store.run_command(&archive, has_tokens(&archive).await?));
+            }
+            found
         }
         Err(Error::Damaged(damage)) => vec![*damage],
         Err(error) => return Err(failure(error)),
@@ -53,6 +57,16 @@ pub async fn run(args: &Location, global: &Global, output: Output) -> Result<Exi
     document.damage = damage.into_iter().map(DamageView::from).collect();
     output.answer(&document, || text(&document, run_command.as_deref()))?;
     Ok(if document.damage.is_empty() { Exit::Ok } else { Exit::Differs })
+}
+
+/// Whether no newer chain makes up for the damage. A read-only store has no marks to tell that.
+async fn needs_replacement(archive: &Archive, found: &[Damage]) -> Result<bool, Failure> {
+    let mut listed = archive.chains().await.map_err(failure)?;
+    for chain in &mut listed {
+        let first = found.iter().find(|d| d.chain == chain.number && d.round.is_some());
+        chain.damaged = first.map(ToString::to_string);
+    }
+    Ok(chains::has_open_damage(&listed))
 }
 
 /// Checks all chains, and marks the damaged ones.

@@ -149,3 +149,22 @@ fn a_log_that_gains_earlier_records_gets_a_new_full_copy() {
     assert_eq!(once(&cluster, &[]).0["chain"], 3);
     assert_eq!(restored(&cluster, &folder(&cluster), "r/", &[]), "abcd");
 }
+
+#[test]
+fn a_round_has_the_principals_as_of_its_recovery_point() {
+    let cluster = Cluster::secured();
+    cluster.ok(&["access", "add", "early", "--allow", "read:*"]);
+    let mut service = Service::start(&cluster, &["--tokens"]);
+    service.wait(&cluster, "a round", |_| true);
+    let count = || offline(&cluster, "status").1["principals"].as_u64().unwrap();
+    let before = count();
+    cluster.ok(&["access", "add", "late", "--allow", "read:*"]);
+    let added_ms = units::now_ms();
+    service.wait(&cluster, "a later round", |round| {
+        round["complete_until_ms"].as_u64() > Some(added_ms)
+    });
+    service.stop();
+    assert_eq!(count(), before + 1);
+    let hint = cluster.ok(&["archive", "adopt", &folder(&cluster)]);
+    assert!(hint.contains("--tokens") && !hint.contains("--profile FILE"), "{hint}");
+}

@@ -252,10 +252,12 @@ impl<'a> Drill<'a> {
 
     /// The command that continues the archive.
     fn archiver(&self, with_tokens: bool) -> String {
-        let arguments =
-            self.args.store.run_arguments(&self.archive, &self.archive.manifest().patterns);
-        let tokens = if with_tokens { " --tokens" } else { "" };
-        printable(&format!("{AT_ITS_CLUSTER} {arguments}{tokens}"))
+        let arguments = self.args.store.run_arguments(
+            &self.archive,
+            &self.archive.manifest().patterns,
+            with_tokens,
+        );
+        printable(&format!("{AT_ITS_CLUSTER} {arguments}"))
     }
 
     fn check_limits(&mut self, point: &Point) {

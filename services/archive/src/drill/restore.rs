@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{ArchiveDrillArgs, Stage};
+use crate::restore::UNFINISHED;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -107,7 +108,8 @@ async fn call(args: &ArchiveDrillArgs, stage: &Stage<'_>, mode: &str) -> Result<
     let errors = String::from_utf8_lossy(&ended.stderr);
     let last = errors.lines().next_back().unwrap_or_default();
     match serde_json::from_str::<Value>(last).unwrap_or_default()["error"]["message"].as_str() {
-        Some(message) => Ok(Err(message.to_owned())),
+        // The temporary cluster is deleted, so the state of its logs doesn't matter.
+        Some(message) => Ok(Err(message.replace(&format!("; {UNFINISHED}"), ""))),
         None => Err(Failure::refused(format!("the restore ended with {}: {last}", ended.status))),
     }
 }

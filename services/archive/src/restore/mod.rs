@@ -52,7 +52,7 @@ pub use self::args::RestoreArgs;
 pub(crate) use self::{args::parse_pattern, pin::chain_being_restored};
 use self::{pin::Pins, plan::Plan, principals::Principals, target::Target};
 
-const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only";
+pub(crate) const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only";
 const CONTINUE: &str = "run the same command again to continue";
 
 /// Runs `quorate restore`. It handles Ctrl-C itself.

@@ -32,7 +32,7 @@ impl Principals {
             failure(error).at("the latest principals can't be read").advise(WITHOUT)
         })?;
         if newest.header().lacks_principals {
-            let what = "the archiver was not allowed to read the principals; nothing was restored";
+            let what = "the archiver could not read the principals; nothing was restored";
             return Err(Failure::refused(what).advise(WITHOUT));
         }
         let cluster_id = archive.manifest().cluster_of(chain);

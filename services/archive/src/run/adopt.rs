@@ -7,7 +7,7 @@ use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
     output::{Output, units},
-    sdk,
+    sdk, target,
 };
 use quorate_proto::v1::LogInfo;
 use serde::Serialize;
@@ -16,7 +16,7 @@ use super::{clock::Clock, exports::Exports, timing::ms};
 use crate::{
     args::AdoptArgs,
     gaps,
-    store_args::{failure, printable},
+    store_args::{failure, has_tokens, printable},
 };
 
 /// A running archiver with the default settings writes at least once a minute.
@@ -31,6 +31,7 @@ struct Document<'a> {
 
 pub async fn run(args: &AdoptArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
     let mut archive = args.location.open(global).await?;
+    let tokens = has_tokens(&archive).await?;
     let client = sdk::client(global)?;
     let patterns = archive.manifest().patterns.clone();
     let mut exports = Exports::without_past(&client, &patterns).await?;
@@ -57,11 +58,13 @@ pub async fn run(args: &AdoptArgs, global: &Global, output: Output) -> Result<Ex
         cluster_id: &manifest.cluster_id,
         former_cluster_id: manifest.former.last().map(|former| former.cluster_id.as_str()),
     };
+    let arguments = args.location.store.run_arguments(&archive, &manifest.patterns, tokens);
+    let run = target::qualify(&format!("quorate {arguments}"));
     output.answer(&document, || {
         format!(
-            "{} belongs to this cluster, and keeps its earlier chains. Continue it with {}.\n",
+            "{} belongs to this cluster, and keeps its earlier chains. Continue it with `{}`.\n",
             printable(archive.location()),
-            args.location.store.run_command(&archive)
+            printable(&run)
         )
     })?;
     Ok(Exit::Ok)

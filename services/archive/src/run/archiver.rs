@@ -47,8 +47,8 @@ pub struct Archiver {
     pub missing_groups: RefCell<Vec<u32>>,
     pub holds: RefCell<Holds>,
     pub principals: RefCell<Option<GetAccessResponse>>,
-    /// The cluster refuses to show the principals.
-    pub lacks_principals: Cell<bool>,
+    /// The last chain that was reported as kept despite an ambiguous `--keep`, or 0.
+    pub spared_chain: Cell<u64>,
     /// The last chain that lacks records which a log has gained before its start, or 0.
     pub outgrown_chain: Cell<u64>,
     /// Verification keeps failing.

@@ -100,20 +100,11 @@ async fn serve(
     if let Some(failure) = archiver.partial_failure() {
         problem::warn_of(output, failure);
     }
-    let mut principals = principals::Reader::new(&archiver);
-    let rounds = async {
-        // The first round should have them.
-        principals.read().await;
-        tokio::select! {
-            failure = rounds::write_chains(&archiver) => failure,
-            never = principals.keep_reading() => match never {},
-        }
-    };
     let mut placer = holds::Placer::new(&archiver);
     let mut reporter = report::Reporter::new(&archiver);
     tokio::select! {
         () = archiver.outdated.notified() => None,
-        failure = rounds => Some(failure),
+        failure = rounds::write_chains(&archiver) => Some(failure),
         failure = upkeep::keep_up(&archiver) => Some(failure),
         never = watcher.keep_watching(&archiver) => match never {},
         never = clock::keep_checking(&archiver) => match never {},

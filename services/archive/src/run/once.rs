@@ -9,7 +9,6 @@ use quorate_kit::{
 use super::{
     archiver::Archiver,
     holds::{Placer, Watcher},
-    principals,
     problem::{Problem, warn},
     report::Reporter,
     rounds::{Rounds, counted, incomplete},
@@ -58,7 +57,6 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
 }
 
 async fn work(archiver: &Archiver) -> Result<(), Problem> {
-    principals::Reader::new(archiver).read().await;
     let earlier = archiver.chains();
     for chain in archiver.written() {
         store(archiver, chain).await?;

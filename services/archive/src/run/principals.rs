@@ -1,48 +1,78 @@
 //! Reads the principals' rules for the rounds. Only their tokens need the permission `access`.
 
-use std::convert::Infallible;
+use std::time::Duration;
 
-use futures::{FutureExt, future::select_ok};
+use futures::{StreamExt, stream::FuturesUnordered};
+use quorate_archive::Draft;
 use quorate_client::{Client, Error, ErrorKind, GetAccessResponse, copy::InspectRequest};
+use tokio::time::{Instant, timeout};
 
 use super::{
     archiver::Archiver,
     problem::{Problem, Trouble},
 };
+use crate::groups::Missing;
+
+/// How long a round waits for an answer that it can do without.
+const GRACE: Duration = Duration::from_secs(1);
 
 pub struct Reader<'a> {
     archiver: &'a Archiver,
     trouble: Trouble,
+    /// A refused call isn't repeated in every round.
+    refused_at: Option<Instant>,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(archiver: &'a Archiver) -> Self {
-        Self { archiver, trouble: archiver.trouble("archive the principals' rules") }
+        let trouble = archiver.trouble("archive the principals' rules");
+        Self { archiver, trouble, refused_at: None }
     }
 
-    pub async fn keep_reading(&mut self) -> Infallible {
-        loop {
-            tokio::time::sleep(self.archiver.timing.upkeep).await;
-            self.read().await;
+    /// Reads the principals after the draft's time was taken, so that it has every earlier
+    /// revocation. A transient failure fails the round, unless that already lacks group 0.
+    pub async fn add_to(
+        &mut self,
+        draft: &mut Draft<'_>,
+        missing: &Missing,
+        is_full_copy: bool,
+    ) -> Result<(), Problem> {
+        let Archiver { client, args, timing, principals, .. } = self.archiver;
+        if self.refused_at.is_some_and(|at| at.elapsed() < timing.upkeep) {
+            draft.lack_principals();
+            return Ok(());
         }
-    }
-
-    /// Takes the first answer of any node, unless an earlier one was newer.
-    pub async fn read(&mut self) {
-        let Archiver { client, args, lacks_principals, .. } = self.archiver;
+        let lacks_group = missing.groups.contains(&0);
+        let client = client.with_timeout(if lacks_group { GRACE } else { client.timeout() });
         let answer =
-            if args.tokens { with_tokens(client).await } else { rules(client, &args.logs).await };
-        lacks_principals.set(match &answer {
-            Ok(_) => false,
-            Err(error) => lacks_principals.get() || error.kind() == ErrorKind::NotAllowed,
-        });
-        let read = answer.map(|table| {
-            let mut known = self.archiver.principals.borrow_mut();
-            if known.as_ref().is_none_or(|known| known.revision <= table.revision) {
-                *known = Some(table);
+            if args.tokens { with_tokens(&client).await } else { rules(&client, &args.logs).await };
+        match answer.map_err(Problem::from) {
+            Ok(table) => {
+                self.trouble.succeeded();
+                let newer = principals.take().filter(|known| known.revision > table.revision);
+                let table = newer.unwrap_or(table);
+                if args.tokens {
+                    draft.set_principals_with_tokens(table.principals.clone());
+                } else {
+                    draft.set_principals(table.principals.clone());
+                }
+                principals.replace(Some(table));
             }
-        });
-        self.trouble.check(read.map_err(Problem::from));
+            Err(problem) if !problem.is_transient() => {
+                self.refused_at = Some(Instant::now());
+                draft.lack_principals();
+                self.trouble.failed(problem);
+            }
+            Err(problem) if lacks_group => {
+                // A selected group holds the recovery point back, so the chain's principals fit it.
+                if is_full_copy || !missing.selected_by(&args.logs).contains(&0) {
+                    draft.lack_principals();
+                }
+                self.trouble.failed(problem);
+            }
+            Err(problem) => return Err(problem),
+        }
+        Ok(())
     }
 }
 
@@ -51,15 +81,33 @@ async fn rules(client: &Client, patterns: &[String]) -> Result<GetAccessResponse
     match client.inspect_for_archive(request).await.map(|answer| answer.rules) {
         Ok(Some(rules)) => Ok(rules),
         // The caller may have `access` instead.
-        Err(error) if error.kind() == ErrorKind::NotAllowed => {
+        Err(error) if error.kind() != ErrorKind::Unsupported => {
             with_tokens(client).await.map_err(|_| error)
         }
         _ => with_tokens(client).await,
     }
 }
 
+/// The newest table among a majority of the endpoints, or among those that answer in time. A single
+/// node may have missed a revocation.
 pub async fn with_tokens(client: &Client) -> Result<GetAccessResponse, Error> {
     let nodes: Vec<_> = client.endpoints().iter().map(|node| client.admin(node)).collect();
-    let answer = select_ok(nodes.iter().map(|node| node.access(None).boxed_local())).await;
-    answer.map(|(table, _)| table)
+    let mut calls: FuturesUnordered<_> = nodes.iter().map(|node| node.access(None)).collect();
+    let mut tables: Vec<GetAccessResponse> = Vec::new();
+    let mut errors: Vec<Error> = Vec::new();
+    let is_refusal = |error: &Error| error.kind() == ErrorKind::NotAllowed;
+    while tables.len() <= nodes.len() / 2 {
+        let answer = if tables.is_empty() && !errors.iter().any(is_refusal) {
+            calls.next().await
+        } else {
+            timeout(GRACE, calls.next()).await.unwrap_or_default()
+        };
+        match answer {
+            Some(Ok(table)) => tables.push(table),
+            Some(Err(error)) => errors.push(error),
+            None => break,
+        }
+    }
+    let newest = tables.into_iter().max_by_key(|table| table.revision);
+    newest.ok_or_else(|| errors.into_iter().max_by_key(is_refusal).expect("a client has a node"))
 }

@@ -21,6 +21,7 @@ use tokio::time::MissedTickBehavior;
 use super::{
     archiver::Archiver,
     exports::Exports,
+    principals,
     problem::{Problem, warn},
     timing::MINUTE,
     topics,
@@ -110,6 +111,7 @@ pub struct Rounds<'a> {
     /// When the store was last told how current the chain is.
     last_write: Option<Instant>,
     unreadable: Unreadable,
+    principals: principals::Reader<'a>,
     /// What the exports leave out because an interrupted first copy has stored it.
     resumed_bytes: u64,
     /// False once the cluster has turned out not to continue those records.
@@ -127,6 +129,7 @@ impl<'a> Rounds<'a> {
             exports: None,
             last_write: None,
             unreadable: Unreadable::default(),
+            principals: principals::Reader::new(archiver),
             resumed_bytes: 0,
             may_resume: true,
         })
@@ -198,6 +201,7 @@ impl<'a> Rounds<'a> {
         writer.set_groups(exports.cluster().groups);
         let mut draft = writer.begin(requested.1);
         draft.skip(missing.layout, &missing.groups).await?;
+        self.principals.add_to(&mut draft, &missing, is_full_copy).await?;
         fill(archiver, self.chain, &mut draft, &mut exports, &progress).await?;
         // Rounded up: the round has nothing from after this time.
         let committed = match draft.commit(archiver.clock.now().latest_ms).await? {
@@ -313,13 +317,6 @@ async fn fill(
     exports: &mut Exports,
     progress: &Progress,
 ) -> Result<(), Problem> {
-    let principals = archiver.principals.borrow().as_ref().map(|table| table.principals.clone());
-    match principals {
-        _ if archiver.lacks_principals.get() => draft.lack_principals(),
-        Some(principals) if archiver.args.tokens => draft.set_principals_with_tokens(principals),
-        Some(principals) => draft.set_principals(principals),
-        None => {}
-    }
     let (mut records, mut noted) = (0, Instant::now());
     let mut cut = exports.cut(false);
     while let Some((group, response)) = cut.next().await.transpose()? {

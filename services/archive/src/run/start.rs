@@ -55,7 +55,7 @@ pub async fn start(
         None => Past::default(),
     };
 
-    cautions::check_keep(args, &past.chains, output)?;
+    cautions::warn_of_keep(args, output);
     let client = sdk::listening_client(global, |_| {})?;
     let asked = Instant::now();
     let selection =
@@ -121,7 +121,7 @@ pub async fn start(
         client,
         clock,
         outgrown_chain: Cell::new(outgrown.map_or(0, |point| point.header().chain)),
-        lacks_principals: Cell::new(false),
+        spared_chain: Cell::new(0),
         unverified: Cell::new(past.unverified && !args.no_verify),
         marked: RefCell::default(),
         bytes_at_start: present.logs.iter().map(|log| log.stored_bytes).sum(),

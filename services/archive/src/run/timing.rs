@@ -16,7 +16,7 @@ pub struct Timing {
     pub limit: Option<Duration>,
     /// Between reports.
     pub report: Duration,
-    /// Between checks of the chains and of the principals.
+    /// Between checks of the chains, and after a refusal to show the principals.
     pub upkeep: Duration,
     /// The longest wait after a failure.
     pub max_backoff: Duration,

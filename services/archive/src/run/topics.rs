@@ -124,6 +124,10 @@ impl Archiver {
 
     /// What to tell the operator while the archive covers a topic in part.
     pub fn partial_failure(&self) -> Option<Failure> {
-        self.args.store.partial_failure(&self.archive, &self.partial_topics.borrow())
+        self.args.store.partial_failure(
+            &self.archive,
+            &self.partial_topics.borrow(),
+            self.args.tokens,
+        )
     }
 }
