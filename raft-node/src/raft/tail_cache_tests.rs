@@ -224,7 +224,11 @@ proptest! {
                     (Some((was, start, _)), Some((is, now, next)))
                         if was == is && is == follower.incarnation() =>
                     {
-                        if next > before[*log].unwrap().2 {
+                        if n == reset_at {
+                            // The snapshot may have cut a copy, so its end is not known.
+                            prop_assert!(changed && head.changes > 0);
+                            prop_assert_eq!(head.next, Offset(0));
+                        } else if next > before[*log].unwrap().2 {
                             prop_assert!(changed);
                             prop_assert_eq!(head.next, next);
                         }

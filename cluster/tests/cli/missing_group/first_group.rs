@@ -17,7 +17,9 @@ fn nodes_stay_healthy_without_group_0_unless_they_restart_or_are_alone() {
     let folder = cluster.path("archive").display().to_string();
     let once = ["archive", "run", "--to", &folder, "--logs", "here", "--once", "--timeout", "2s"];
     cluster.wait("a complete round", |c| c.quorate(&once).status.success());
-    assert!(cluster.ok(&["archive", "status", &folder]).contains("logs      1,"));
+    let status = cluster.ok(&["archive", "status", &folder]);
+    let logs = status.lines().find_map(|line| line.strip_prefix("logs"));
+    assert!(logs.is_some_and(|logs| logs.trim_start().starts_with("1,")), "{status}");
 
     cluster.kill_node(2);
     cluster.wait("node 1 to leave the balancer", |c| {
