@@ -86,10 +86,10 @@ fn no_link_is_created_by_a_principal_that_may_replicate_only_a_part() {
 
 #[test]
 fn an_archiver_that_may_not_report_names_the_rule() {
-    let site = secured('a', "--allow read,configure:t/#");
+    let site = secured('a', "--allow read:t/#");
     site.ok(&words("topic create t --partitions 2"));
     let once = format!("archive run --once --logs t --to {}", site.path("backup").display());
-    has(&exits(&site, &once, 0), "--allow 'configure:*'");
-    site.ok(&words("access add service --allow configure:*"));
+    has(&exits(&site, &once, 0), "--allow 'configure:t/#'");
+    site.ok(&words("access add service --allow configure:t/#"));
     assert!(!exits(&site, &once, 0).contains("can't report"));
 }
