@@ -89,7 +89,7 @@ fn an_archiver_that_may_not_report_names_the_rule() {
     let site = secured('a', "--allow read:t/#");
     site.ok(&words("topic create t --partitions 2"));
     let once = format!("archive run --once --logs t --to {}", site.path("backup").display());
-    has(&exits(&site, &once, 0), "--allow 'configure:t/#'");
+    has(&exits(&site, &once, 0), "configure on the archive's patterns");
     site.ok(&words("access add service --allow configure:t/#"));
     assert!(!exits(&site, &once, 0).contains("can't report"));
 }
