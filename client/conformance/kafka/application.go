@@ -18,7 +18,13 @@ import (
 const commandTimeout = 30 * time.Second
 
 // A fetch has only a few records, so that a topic can be compacted between two fetches of a reader.
-const fetchBytes = 4 << 10
+// The orders are never compacted, and the checks must read all of them in one attempt.
+func fetchBytes(name string) int32 {
+	if topic, _ := partitionOf(name); topic == "app.orders" {
+		return 1 << 20
+	}
+	return 4 << 10
+}
 
 var applicationCommands = map[string]func(context.Context, *kgo.Client, command) (any, error){
 	"send": send, "load": load, "epochs": epochs, "epoch-end": epochEnd, "groups": groups, "committed": committed,
@@ -83,7 +89,7 @@ func load(ctx context.Context, client *kgo.Client, c command) (any, error) {
 	entries := []entry{}
 	for next := c.From; ; {
 		// Without a wait, the high watermark is exact.
-		fetched, after, err := fetch(ctx, client, c.Log, next, fetchBytes, 0)
+		fetched, after, err := fetch(ctx, client, c.Log, next, fetchBytes(c.Log), 0)
 		if err != nil {
 			return nil, err
 		}
