@@ -323,6 +323,7 @@ impl Client {
                     position: position.clone(),
                     stamp,
                     durable_on: Vec::new(),
+                    accepts_packed: false,
                 })
             };
             let appended = answer.parts.into_iter().map(each).collect::<Result<_>>()?;

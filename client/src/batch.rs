@@ -255,6 +255,8 @@ impl Batch {
             batch_crc32c: Some(self.crc32c),
             records: Vec::new(),
             conditions: Some(conditions),
+            packed: None,
+            sent_bytes: None,
         }
     }
 }

@@ -200,6 +200,7 @@ impl Read {
             max_bytes: self.max_bytes,
             consistency: Some(required.to_wire()),
             incarnation: self.incarnation,
+            packings: Vec::new(),
         };
         let resume_timeout = Some(self.client.timeout());
         Feed::open(
@@ -309,6 +310,7 @@ impl Reader {
                             .to_wire(),
                     ),
                     incarnation: Some(header.incarnation),
+                    packings: Vec::new(),
                 })
             };
             match feed.next(rest).await? {

@@ -207,6 +207,7 @@ impl Tail {
                 header_interval_ms: interval_ms.max(1),
                 filter: self.filter.take().map(KeyFilter::into_wire),
                 offsets_only: self.offsets_only,
+                packings: Vec::new(),
             };
             let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
             let (feed, header, first) = loop {

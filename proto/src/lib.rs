@@ -11,6 +11,7 @@ pub mod cluster;
 mod codec;
 pub mod groups;
 pub mod lineage;
+mod packed;
 pub mod patterns;
 mod placement;
 pub mod refusals;

@@ -119,7 +119,7 @@ impl Copier {
                 let transport = &*self.client.shared.transport;
                 let answers = stream.answers.get_mut();
                 match answer(transport, answers, &stream.to, SILENCE, Effect::Unknown).await {
-                    Ok(CopyResponse { log_index }) => {
+                    Ok(CopyResponse { log_index, .. }) => {
                         self.log_index = self.log_index.max(log_index);
                         self.pending.pop_front();
                         self.stream = Some(stream);

@@ -126,6 +126,7 @@ impl State {
             position: position.clone(),
             stamp: Some(stamp),
             durable_on: Vec::new(),
+            accepts_packed: false,
         };
         let crc = part.batch_crc32c.unwrap();
         let known = conditions.producer.as_ref().and_then(|p| log.producers.get(&p.id));

@@ -178,7 +178,13 @@ pub(super) fn response(
 ) -> AppendResponse {
     let part = parts.first().expect("one answer per part");
     let (position, stamp) = context.receipt(group, outcome, part.incarnation);
-    AppendResponse { part: Some(appended(part)), position, stamp, durable_on }
+    AppendResponse {
+        part: Some(appended(part)),
+        position,
+        stamp,
+        durable_on,
+        accepts_packed: false,
+    }
 }
 
 /// A planted fault: the leader checks the condition before it proposes the append.
@@ -266,5 +272,5 @@ pub(super) async fn append_multi(
     let (position, stamp) = context.receipt(group, &outcome, Incarnation(0));
     let durable_on = acknowledge.reached(context, group, &outcome, deadline).await?;
     let parts = parts.iter().map(appended).collect();
-    Ok(AppendMultiResponse { parts, position, stamp, durable_on })
+    Ok(AppendMultiResponse { parts, position, stamp, durable_on, accepts_packed: false })
 }

@@ -59,7 +59,7 @@ pub(super) fn serve(
             let answer = accept(&context, group, receiver, |_| Some(()));
             let (outcome, ()) =
                 Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
-            Ok(CopyResponse { log_index: outcome.at.index.0 })
+            Ok(CopyResponse { log_index: outcome.at.index.0, accepts_packed: false })
         }
     });
     answers.buffered(IN_FLIGHT).boxed()

@@ -91,6 +91,8 @@ pub(in crate::api) fn whole_batch(batch: StoredBatch) -> wire::StoredBatch {
                 .producer_epoch
                 .map(|epoch| wire::RecordSequence { epoch, may_resume: false }),
         }),
+        packed: None,
+        sent_bytes: None,
     }
 }
 
