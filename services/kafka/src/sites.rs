@@ -183,7 +183,7 @@ impl Sites {
             (0..self.clients.len()).map(ask_again).collect();
         while let Some((site, answer)) = asking.next().await {
             asking.push(ask_again(site));
-            // A site may be off for good reasons. If it is the home, the lease reports that.
+            // A site may be off on purpose. If it is the home, the lease reports that.
             let Ok(who) = answer else { continue };
             let mut reports = self.reports.lock();
             reports.0[site] = Some(who);

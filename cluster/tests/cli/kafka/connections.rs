@@ -1,11 +1,13 @@
 //! Bad input costs one connection, and gateways find each other.
 
-use std::io::Write as _;
+use std::{io::Write as _, net::TcpListener};
 
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use quorate_client::Client;
+use tokio::runtime::Runtime;
 
 use super::harness::Gateway;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, TIMEOUT};
 
 #[test]
 fn bad_frames_cost_one_connection_and_are_explained() {
@@ -75,4 +77,31 @@ fn gateways_are_brokers_while_they_hold_their_leases() {
     assert!(said.contains("--advertise"), "{said}");
     let said = cluster.fails(&["gateway", "--kafka", "9092"], 2);
     assert!(said.contains("IP:PORT"), "{said}");
+}
+
+#[test]
+fn a_gateway_whose_address_begins_to_refuse_is_evicted_and_returns_if_it_is_alive() {
+    let cluster = Cluster::of(1);
+    let observer = Gateway::start(&cluster, &[]);
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    proxy.set_nonblocking(true).unwrap();
+    let advertised = proxy.local_addr().unwrap().to_string();
+    let _evicted = Gateway::start(&cluster, &["--advertise", &advertised]);
+    let runtime = Runtime::new().unwrap();
+    let builder = Client::builder().endpoints([cluster.address(1)]).request_timeout(TIMEOUT);
+    let client = builder.build().unwrap();
+    let claim = || {
+        let cursor = runtime.block_on(client.cursor("_kafka/brokers", "2")).unwrap();
+        cursor.claims.first().map(|held| held.claim)
+    };
+    let first_claim = claim().unwrap();
+
+    cluster.wait("the observer to connect", |_| proxy.accept().is_ok());
+    drop(proxy);
+    cluster.wait("the eviction", |_| {
+        let output = observer.process.output().unwrap();
+        output.contains("broker 2 refuses connections, so its lease was ended")
+    });
+    cluster.wait("a new claim", |_| claim() > Some(first_claim));
+    cluster.wait("both brokers", |_| observer.brokers().len() == 2);
 }

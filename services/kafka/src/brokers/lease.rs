@@ -14,7 +14,7 @@ use quorate_client::{
     CursorPlace, Error, ErrorKind, LogOptions,
 };
 use rustix::time::{ClockId, clock_gettime};
-use tokio::time;
+use tokio::{sync::watch, time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::{Address, Broker, Brokers, outage::Outage};
@@ -193,7 +193,7 @@ impl Brokers {
         }
         let me = Broker { id, host: address.host.clone(), port: address.port };
         let brokers = Self {
-            live: Mutex::new(Arc::new(vec![me])),
+            live: watch::Sender::new(Arc::new(vec![me])),
             id: id.into(),
             moved: Mutex::default(),
             lease,
@@ -238,7 +238,7 @@ impl Brokers {
         }
         live.sort_by_key(|broker| broker.id);
         if !live.is_empty() {
-            *self.live.lock() = Arc::new(live);
+            self.live.send_replace(Arc::new(live));
         }
         Ok(())
     }
@@ -276,7 +276,27 @@ impl Brokers {
             never = renewing => never,
             never = listing => never,
             never = self.lease.watch_for_outage() => never,
+            never = self.watch_neighbours(reporter) => never,
         }
+    }
+
+    /// Ends the lease of a gateway that has died. `false`: it had ended already.
+    pub(super) async fn evict(&self, dead: &Broker) -> Result<bool, Error> {
+        let client = self.lease.client();
+        let cursor = client.cursor(LOG, &dead.id.to_string()).await?;
+        let is_listed = live_broker(&cursor).as_ref() == Some(dead);
+        if is_listed && let Some(held) = cursor.claims.first() {
+            let release = Acknowledgement {
+                log: LOG.to_owned(),
+                cursor: cursor.name.clone(),
+                claim: held.claim,
+                release: true,
+                ..Acknowledgement::default()
+            };
+            client.acknowledge(&release).await?;
+        }
+        self.list().await?;
+        Ok(is_listed)
     }
 
     /// Ends the lease, so that the other gateways take over without waiting for it.

@@ -2,6 +2,7 @@
 //! and groups are fenced in the cluster, so a stale view costs a client at most a retry.
 
 mod lease;
+mod neighbours;
 mod outage;
 
 use std::{
@@ -14,7 +15,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::lease::Lease;
@@ -72,7 +73,7 @@ pub(crate) struct Brokers {
     /// When the gateway last moved to another site.
     moved: Mutex<Option<Instant>>,
     lease: Lease,
-    live: Mutex<Arc<Vec<Broker>>>,
+    live: watch::Sender<Arc<Vec<Broker>>>,
 }
 
 impl Brokers {
@@ -82,14 +83,14 @@ impl Brokers {
 
     /// Sorted by id, and never empty.
     pub fn live(&self) -> Arc<Vec<Broker>> {
-        self.live.lock().clone()
+        self.live.borrow().clone()
     }
 
     pub fn controller(&self) -> i32 {
-        self.live.lock()[0].id
+        self.live.borrow()[0].id
     }
 
-    /// Whether the other gateways certainly count this one as alive.
+    /// Whether the other gateways count this one as alive, unless one has evicted it by mistake.
     pub fn has_lease(&self) -> bool {
         self.lease.is_live()
     }
