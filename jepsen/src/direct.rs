@@ -290,10 +290,9 @@ fn part_of(
     record_bytes: usize,
     only: Option<Incarnation>,
 ) -> AppendPart {
-    let records = append
-        .records
-        .iter()
-        .map(|id| Record { value: payload::encode(*id, record_bytes).into(), ..Record::default() });
+    let values = payload::encode_batch(&append.records, record_bytes);
+    let records =
+        values.into_iter().map(|value| Record { value: value.into(), ..Record::default() });
     let mut records: Vec<_> = records.collect();
     let keys = append.keyed.as_ref().map(|keyed| table::add_keys(&mut records, keyed));
     let conditions = AppendConditions {

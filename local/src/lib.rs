@@ -10,6 +10,7 @@
 //! - [`forward`]: the core of every proxy.
 //! - [`relay`]: delays or cuts the path to a cluster.
 //! - [`scratch`]: a folder in memory for the data of tests.
+//! - [`noise()`]: values that are stored uncompressed.
 //! - [`skip()`]: reports a test that this machine can't run.
 //! - [`usage`], [`metrics`]: what the kernel and the node itself report.
 //!
@@ -21,6 +22,7 @@ pub mod config;
 mod deadline;
 pub mod forward;
 pub mod metrics;
+mod noise;
 pub mod ports;
 pub mod process;
 pub mod program;
@@ -32,6 +34,7 @@ pub mod usage;
 
 pub use builder::{Builder, Machine, Membership};
 pub use deadline::Deadline;
+pub use noise::noise;
 pub use ports::Ports;
 pub use process::Process;
 pub use ready::{ready, until};

@@ -67,7 +67,9 @@ func main() {
 		printBrokers()
 		return
 	}
-	options := []kgo.Opt{kgo.ProducerLinger(0)}
+	// The clients of a run use different codecs. A batch that would not shrink is sent uncompressed.
+	codecs := []kgo.CompressionCodec{kgo.SnappyCompression(), kgo.ZstdCompression(), kgo.Lz4Compression(), kgo.GzipCompression()}
+	options := []kgo.Opt{kgo.ProducerLinger(0), kgo.ProducerBatchCompression(codecs[os.Getpid()%len(codecs)])}
 	if !slices.Contains(os.Args[1:], "application") {
 		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}

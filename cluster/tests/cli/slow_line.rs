@@ -23,7 +23,7 @@ fn a_large_record_crosses_a_slow_line_in_every_kind_of_transfer() {
     let proxy = proxy.unwrap();
     let path = |name: &str| cluster.path(name).to_str().unwrap().to_owned();
     let [input, archive, second, outbox] = ["input", "archive", "second", "outbox"].map(path);
-    let record = "x".repeat(RECORD_BYTES) + "\n";
+    let record = quorate_local::noise(0, RECORD_BYTES) + "\n";
     fs::write(&input, &record).unwrap();
     cluster.ok(&["append", "l", &input, "--create"]);
     cluster.ok(&["archive", "run", "--to", &archive, "--once"]);

@@ -7,6 +7,11 @@ use crate::{ids::RecordId, seed::Seed};
 
 const HEAD: usize = 17;
 
+/// Follows the id of a compressible payload, instead of the space.
+const COMPRESSIBLE: u8 = b'~';
+
+const BLOCK: usize = 512;
+
 /// Enough filler that a damaged id does not fit it by chance.
 const MIN_FILLER: usize = 8;
 
@@ -27,13 +32,38 @@ pub fn encode(id: RecordId, length: usize) -> Vec<u8> {
     bytes
 }
 
-/// The id in a payload; `None` unless the payload is exactly what [`encode`] makes of that id.
+/// Like [`encode`], but each block of the filler repeats its first quarter.
+#[must_use]
+pub fn encode_compressible(id: RecordId, length: usize) -> Vec<u8> {
+    let mut bytes = encode(id, length);
+    bytes[HEAD - 1] = COMPRESSIBLE;
+    // Packers judge a batch by its first bytes, so the repetitions are close to each other.
+    for block in bytes[HEAD..].chunks_mut(BLOCK) {
+        let period = (block.len() / 4).max(MIN_FILLER);
+        for at in period..block.len() {
+            block[at] = block[at - period];
+        }
+    }
+    bytes
+}
+
+/// The payloads of a batch. One in four batches is compressible. That depends only on the ids, so a
+/// retry sends the same bytes.
+#[must_use]
+pub fn encode_batch(ids: &[RecordId], length: usize) -> Vec<Vec<u8>> {
+    let is_compressible = ids.first().is_some_and(|first| Seed::new(!first.0).one_in(4));
+    let form = if is_compressible { encode_compressible } else { encode };
+    ids.iter().map(|id| form(*id, length)).collect()
+}
+
+/// The id in a payload; `None` unless the payload is exactly what this module makes of that id.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Option<RecordId> {
     let head = bytes.get(..HEAD)?;
     let digits = std::str::from_utf8(&head[..16]).ok()?;
     let id = RecordId(u64::from_str_radix(digits, 16).ok()?);
-    (encode(id, bytes.len()) == bytes).then_some(id)
+    let form = if head[HEAD - 1] == COMPRESSIBLE { encode_compressible } else { encode };
+    (form(id, bytes.len()) == bytes).then_some(id)
 }
 
 #[cfg(test)]
@@ -42,8 +72,13 @@ mod tests {
 
     #[test]
     fn a_payload_names_its_record_unless_it_is_damaged() {
+        check(encode);
+        check(encode_compressible);
+    }
+
+    fn check(form: fn(RecordId, usize) -> Vec<u8>) {
         for length in [0, 25, 26, 40, 100, 1000] {
-            let bytes = encode(RecordId(0xabcd), length);
+            let bytes = form(RecordId(0xabcd), length);
             assert_eq!(bytes.len(), length.max(25));
             assert_eq!(decode(&bytes), Some(RecordId(0xabcd)));
             for at in 0..bytes.len() {

@@ -138,6 +138,8 @@ impl Node {
             store: StoreOptions::default(),
             tail_cache_bytes: setup.tail_cache_bytes,
             inflight_bytes: 1 << 20,
+            // A retry may reach a leader that packs differently.
+            pack_batches: !id.is_multiple_of(3),
             read_floor: ReadLevel::Eventual,
             hold_format_levels: false,
             peer_options: peer_options(),

@@ -91,7 +91,8 @@ pub(super) async fn fall_behind(strike: &mut Strike<'_>, follower: usize) -> Res
         }
         if let Some(log) = &ballast {
             for _ in 0..BALLAST_BATCHES {
-                let end = client.append(log, [vec![b'x'; BALLAST_BYTES]]).await?.next_offset;
+                let value = quorate_local::noise(0, BALLAST_BYTES);
+                let end = client.append(log, [value]).await?.next_offset;
                 client.trim_log(log, end, None).await?;
             }
         }

@@ -123,8 +123,8 @@ impl Client {
                 let (log, producer) = (log.to_owned(), producer.clone());
                 let append = Append { log, records, producer, ..Append::default() };
                 let bytes = self.mix.record_bytes_in(&append);
-                for id in &append.records {
-                    texts.push(String::from_utf8(payload::encode(*id, bytes))?);
+                for value in payload::encode_batch(&append.records, bytes) {
+                    texts.push(String::from_utf8(value)?);
                 }
                 ops.push(self.recorder.invoke(*process, Call::Append(append)));
             }

@@ -143,6 +143,8 @@ pub struct Context {
     pub contacts: crate::read::contacts::Contacts,
     /// The operator's minimum: every read satisfies at least this level.
     pub floor: ReadLevel,
+    /// Whether a leader packs the batches that arrive plain.
+    pub pack_batches: bool,
     /// Access control.
     pub access: Access,
     pub metrics: Arc<Metrics>,

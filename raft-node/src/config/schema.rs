@@ -203,6 +203,11 @@ pub const KEYS: &[Key] = &[
         "compression of the state's files",
     ),
     optional(
+        "state.pack_batches",
+        Kind::Flag,
+        "as a leader, compress batches that arrive plain; batches that clients compressed stay so either way",
+    ),
+    optional(
         "state.flush_interval_s",
         number(1, 3600, "s"),
         "longest time between flushes of the state; after a flush the Raft log can be purged",

@@ -251,6 +251,8 @@ pub struct State {
     pub block_cache_mb: u64,
     /// Compression of stored data.
     pub compression: Compression,
+    /// Whether a leader packs the batches that arrive plain.
+    pub pack_batches: bool,
     /// Longest time between flushes, seconds. After a flush the log can be purged.
     pub flush_interval_s: u64,
     /// Time between comparisons of the replicas' digests, seconds; 0: never. A replica that differs
@@ -264,6 +266,7 @@ impl Default for State {
             memtable_mb: 64,
             block_cache_mb: 64,
             compression: Compression::None,
+            pack_batches: true,
             flush_interval_s: 10,
             compare_interval_s: 60,
         }

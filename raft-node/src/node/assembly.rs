@@ -107,6 +107,8 @@ pub struct Settings {
     pub tail_cache_bytes: usize,
     /// Bound on the commands in flight.
     pub inflight_bytes: usize,
+    /// Whether a leader packs the batches that arrive plain.
+    pub pack_batches: bool,
     /// The level that no read goes below.
     pub read_floor: ReadLevel,
     /// Whether this node keeps the format levels of its groups as they are.
@@ -276,6 +278,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         contacts: crate::read::contacts::Contacts::new(clock.clone()),
         origins: crate::read::origin::Origins::new(clock.clone()),
         floor: settings.read_floor,
+        pack_batches: settings.pack_batches,
         access: Access::new(settings.access.clone(), clock),
         metrics,
         receipts: Default::default(),

@@ -310,6 +310,7 @@ pub(super) fn settings(
         store: store_options(config, log),
         tail_cache_bytes: config.reads.cache_bytes() as usize,
         inflight_bytes: config.limits.inflight_bytes() as usize,
+        pack_batches: config.state.pack_batches,
         read_floor: config.reads.floor(),
         hold_format_levels: config.upgrade.hold,
         peer_options,

@@ -11,7 +11,8 @@ fn largest() -> Batch {
     // The bytes around a value in a batch of this size.
     const AROUND: usize = 8;
     let whole = MAX_RECORD_BYTES - AROUND;
-    let mut values = vec![vec![7_u8; whole]; MAX_BATCH_BYTES / MAX_RECORD_BYTES - 1];
+    let mut values =
+        vec![quorate_local::noise(0, whole).into_bytes(); MAX_BATCH_BYTES / MAX_RECORD_BYTES - 1];
     let rest = MAX_BATCH_BYTES - Batch::of(values.clone()).expect("a batch").bytes().len();
     values.push(vec![7; rest - AROUND]);
     let batch = Batch::of(values).expect("a batch");

@@ -26,7 +26,7 @@ async fn appends_beyond_the_limit_are_refused_without_effect() {
     let mut logs = cluster.logs(0);
     create(&mut logs, "a").await;
     let (mut accepted, mut refused, end) = (0, 0, Instant::now() + TIMEOUT);
-    let value = Arc::new("x".repeat(VALUE_BYTES));
+    let value = Arc::new(quorate_local::noise(0, VALUE_BYTES));
     while refused < REFUSALS {
         assert!(Instant::now() < end, "{refused} refusals, {accepted} appends");
         let calls = (0..CALLERS).map(|_| {

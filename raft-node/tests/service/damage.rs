@@ -107,7 +107,7 @@ impl Scene {
     }
 
     fn value(&self, offset: u64) -> String {
-        marker(offset) + &".".repeat(self.kind.record_bytes)
+        marker(offset) + &quorate_local::noise(offset, self.kind.record_bytes)
     }
 
     async fn append(&mut self, count: u64) {
@@ -123,7 +123,7 @@ impl Scene {
         let client = sdk(&self.cluster);
         client.create_log("filler", true).await.expect("a log");
         for _ in 0..24 {
-            client.append("filler", ["x".repeat(100_000)]).await.expect("an append");
+            client.append("filler", [quorate_local::noise(0, 100_000)]).await.expect("an append");
         }
         for n in nodes {
             self.serves(n).await;

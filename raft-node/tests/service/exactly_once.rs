@@ -62,7 +62,7 @@ async fn every_leader_recognizes_repeated_appends() {
         original.push(produce(&cluster, leader, sequence).await);
     }
     // Until the log no longer reaches back to what the absent node has.
-    let value = "v".repeat(1 << 19);
+    let value = quorate_local::noise(0, 1 << 19);
     let purged = async |cluster: &Cluster| {
         cluster.status(leader).await.is_some_and(|group| group.purged_index > before + SEQUENCES)
     };

@@ -32,7 +32,7 @@ async fn a_failed_read_is_not_reported_as_damage() {
     let mut cluster = Cluster::on_disk(1).started("").await;
     create(&mut cluster.logs(0), "a").await;
     // Large enough for a blob file, and too small to stay in the Raft log's segment.
-    let large = "x".repeat(10_000);
+    let large = quorate_local::noise(0, 10_000);
     append(&mut cluster.logs(0), "a", &[&large]).await;
     let flush = TriggerSnapshotRequest { group: 0 };
     cluster.admin(0).trigger_snapshot(flush).await.expect("a snapshot");

@@ -45,7 +45,7 @@ async fn flushes_write_in_the_same_way_as_the_log() {
 
         create(&mut cluster.logs(0), "a").await;
         // Too small to stay in the Raft log's segment.
-        let large = "x".repeat(10_000);
+        let large = quorate_local::noise(0, 10_000);
         append(&mut cluster.logs(0), "a", &[&large, "small"]).await;
         // Flushed, so that the read returns what the flush wrote.
         let flush = TriggerSnapshotRequest { group: 0 };

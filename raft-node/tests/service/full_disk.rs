@@ -321,7 +321,7 @@ async fn an_upgrade_that_finishes_on_a_full_disk_waits_for_space() {
 
 /// Appends about a MiB.
 async fn append_megabyte(cluster: &Cluster, log: &str) -> Result<(), tonic::Status> {
-    let (value, logs) = ("v".repeat(128 << 10), cluster.logs(cluster.leader().await));
+    let (value, logs) = (quorate_local::noise(0, 128 << 10), cluster.logs(cluster.leader().await));
     let one = |_| async { append_if(&mut logs.clone(), log, &[&value], Default::default()).await };
     futures::future::try_join_all((0..8).map(one)).await.map(drop)
 }

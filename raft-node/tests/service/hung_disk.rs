@@ -79,7 +79,7 @@ async fn a_stalled_leader_hands_over_and_sends_its_callers_to_the_next_one() {
     create(logs, "a").await;
     fs::write(switch(&cluster, old), "").expect("the switch");
     // Apply stops when the memtables are full.
-    let value = "v".repeat(900_000);
+    let value = quorate_local::noise(0, 900_000);
     let mut acknowledged = 0;
     let failure = loop {
         match append_if(logs, "a", &[&value], Default::default()).await {

@@ -50,7 +50,7 @@ async fn a_large_read_travels_alone() {
     append(logs, "small", &["x"]).await;
     create(logs, "large").await;
     // Just below the limit by itself, and above it together with anything else.
-    let record = "x".repeat(1_047_000);
+    let record = quorate_local::noise(0, 1_047_000);
     append(logs, "large", &[record.as_str(); 4]).await;
     let read = |tag, log| {
         let read = Some(all(log, Level::Eventual));

@@ -195,7 +195,7 @@ async fn a_move_ends_whichever_step_a_node_dies_at_and_no_generation_is_used_twi
 async fn a_slow_copy_delays_no_acknowledgement_serves_no_read_and_can_be_cancelled() {
     let (cluster, client) = placed("").await;
     for _ in 0..40 {
-        client.append("a", ["x".repeat(1_000_000)]).await.unwrap();
+        client.append("a", [quorate_local::noise(0, 1_000_000)]).await.unwrap();
     }
     let [leader, from, to] = roles(&cluster).await;
     client.create_log("b", false).await.unwrap();

@@ -145,8 +145,8 @@ async fn the_whole_log_is_served_and_its_uncommitted_end_is_named() {
     cluster.wait_for(leader, "shares segments", |group| group.level >= FormatLevel::SEALS.0).await;
     let mut logs = cluster.logs(leader);
     create(&mut logs, "orders").await;
-    let large = |fill: &str| fill.repeat(100_000);
-    let mut expected = vec![large("a")];
+    let large = |seed| quorate_local::noise(seed, 100_000);
+    let mut expected = vec![large(1)];
     append(&mut logs, "orders", &[&expected[0]]).await;
     // After a shutdown, the flushed states point into segments. What follows is only in the Raft logs.
     for n in 0..3 {
@@ -160,7 +160,7 @@ async fn the_whole_log_is_served_and_its_uncommitted_end_is_named() {
     let survivor = cluster.leader().await;
     let mut logs = cluster.logs(survivor);
     let began_ms = SystemClock.wall_ms();
-    expected.extend([large("b"), "acknowledged".to_owned(), "in doubt".to_owned()]);
+    expected.extend([large(2), "acknowledged".to_owned(), "in doubt".to_owned()]);
     for value in &expected[1..3] {
         append(&mut logs, "orders", &[value]).await;
     }

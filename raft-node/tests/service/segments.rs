@@ -36,7 +36,7 @@ const HIGHEST: u32 = FormatLevel::HIGHEST.0;
 
 /// A large value that differs for each log and offset.
 fn value(log: &str, offset: u64) -> String {
-    format!("{log:>8}{offset:>8}").repeat(BATCH_BYTES as usize / 16)
+    format!("{log:>8}{offset:>8}") + &quorate_local::noise(offset, BATCH_BYTES as usize - 16)
 }
 
 async fn status(cluster: &Cluster, n: usize, group: u32) -> GroupStatus {

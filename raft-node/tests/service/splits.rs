@@ -92,7 +92,7 @@ async fn offsets_producers_epochs_and_positions_continue_in_the_new_group() {
         ..Default::default()
     };
     // It stays in the Raft log's files.
-    let large = "x".repeat(200_000);
+    let large = quorate_local::noise(0, 200_000);
     let before = append_if(&mut logs, &moves, &[&large], by(0)).await.unwrap();
     let tail = TailRequest { log: moves.clone(), ..Default::default() };
     let mut tail = logs.tail(tail).await.unwrap().into_inner();

@@ -200,7 +200,7 @@ async fn a_tail_continues_after_a_snapshot_was_installed() {
 
     cluster.pause(away);
     append(logs, "a", &["1", "2"]).await;
-    let megabyte = "x".repeat(1 << 20);
+    let megabyte = quorate_local::noise(0, 1 << 20);
     let at = cluster.applied(leader).await;
     let mut left = 400;
     while cluster.purged(leader).await <= at {

@@ -381,7 +381,7 @@ async fn no_answer_is_older_than_it_claims_while_a_replica_installs_snapshots() 
     let extra = "[log]\nsegment_mb = 16\nretain_mb = 1\n[state]\nflush_interval_s = 1";
     let load = Load::start(extra).await;
     let cluster = &load.cluster;
-    let bulk = "x".repeat(1 << 20);
+    let bulk = quorate_local::noise(0, 1 << 20);
     create(&mut cluster.logs(cluster.leader().await), "bulk").await;
     for _ in 0..2 {
         let mut leader = cluster.leader().await;

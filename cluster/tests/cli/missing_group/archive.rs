@@ -66,7 +66,7 @@ fn an_archive_that_begins_without_a_group_gets_it_when_it_returns() {
 fn a_record_without_an_intact_copy_stops_only_the_backup_of_its_group() {
     let mut cluster = Cluster::another(2);
     // A batch of this size is stored once, in a segment.
-    append(&cluster, "rotten", &format!("marker{}", "x".repeat(40_000)));
+    append(&cluster, "rotten", &format!("markerx{}", quorate_local::noise(0, 40_000)));
     append(&cluster, "rotten", "later");
     let group = group_of(&cluster, "rotten");
     let mut logs = (0..).map(|n| format!("log{n}")).inspect(|log| append(&cluster, log, "well"));

@@ -242,7 +242,7 @@ fn an_interrupted_switch_catches_up_on_a_large_backlog_and_ends() {
     block_on(async {
         let (eu, us) = linked(&eu, &us, Limits::default()).await;
         for n in 0..24 {
-            eu.append("wal", [vec![n; 512 << 10]]).await.unwrap();
+            eu.append("wal", [quorate_local::noise(n, 512 << 10)]).await.unwrap();
         }
         let link = quorate_mirror::status(&eu).await.unwrap().links.remove(0);
         let key = LinkKey { name: link.name, id: link.id, patterns: link.patterns, splits: 0 };

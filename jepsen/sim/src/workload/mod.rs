@@ -188,6 +188,14 @@ pub fn stopped() -> bool {
     STOPPED.get()
 }
 
+/// A few records are large and compressible enough for a leader to pack their batch.
+fn value(id: quorate_jepsen_core::ids::RecordId) -> Vec<u8> {
+    match Seed::new(id.0).one_in(40) {
+        true => payload::encode_compressible(id, 4 << 10),
+        false => payload::encode(id, 40),
+    }
+}
+
 /// The part of an append on the wire.
 pub(crate) fn part(
     append: &Append,
@@ -195,7 +203,7 @@ pub(crate) fn part(
     incarnation: Option<Incarnation>,
 ) -> wire::AppendPart {
     let record = |id: &quorate_jepsen_core::ids::RecordId| wire::Record {
-        value: payload::encode(*id, 40).into(),
+        value: value(*id).into(),
         ..wire::Record::default()
     };
     wire::AppendPart {

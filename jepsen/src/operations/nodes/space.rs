@@ -80,7 +80,7 @@ fn bulk_log(operator: &Operator<'_>) -> Result<String> {
 
 async fn append_bulk(operator: &Operator<'_>, mib: usize) -> Result<()> {
     let file = operator.site.own(BULK);
-    let line = "x".repeat(MIB / 16 - 1) + "\n";
+    let line = quorate_local::noise(0, MIB / 16 - 1) + "\n";
     fs::write(&file, line.repeat(16 * mib))?;
     let mut append = operator.cli(&["append", &bulk_log(operator)?, "--create"])?;
     append.args(["--batch-bytes", "256KiB", "--timeout", "10s"]).arg(&file);

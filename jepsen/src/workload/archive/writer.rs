@@ -70,9 +70,13 @@ where
     }
 }
 
-/// Some records are large enough to stay in the Raft log's segment.
+/// Some records are large enough to stay in the Raft log's segment, and others get packed.
 fn value(id: RecordId) -> Vec<u8> {
-    payload::encode(id, if id.0.is_multiple_of(128) { 20_000 } else { (id.0 % 64) as usize })
+    match id.0 % 128 {
+        0 => payload::encode(id, 20_000),
+        64 => payload::encode_compressible(id, 6_000),
+        _ => payload::encode(id, (id.0 % 64) as usize),
+    }
 }
 
 fn for_sdk(ack: &Ack) -> Acknowledgement {

@@ -86,6 +86,10 @@ impl Cluster {
     /// Gives a machine its node's command, and its configuration unless `init` or `join` writes it.
     pub(super) fn configure(&self, node: Node) -> Result<()> {
         let mut set = self.settings.set.clone();
+        if node.0.is_multiple_of(3) {
+            // A retry may reach a leader that packs differently.
+            set.insert(0, "state.pack_batches=false".to_owned());
+        }
         if !self.is_secured() {
             self.write_config(node)?;
         }

@@ -48,9 +48,13 @@ impl Metrics {
     #[must_use]
     pub fn new() -> Self {
         let metrics = Self::default();
-        for name in
-            [Name::AdmissionRefused, Name::ReadMissed, Name::TailStarted, Name::TailSubscribers]
-        {
+        for name in [
+            Name::AdmissionRefused,
+            Name::ReadMissed,
+            Name::ReadUnpacked,
+            Name::TailStarted,
+            Name::TailSubscribers,
+        ] {
             metrics.add(name, (), 0);
         }
         for ack in ["all", "all_applied"] {

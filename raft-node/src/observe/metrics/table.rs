@@ -110,7 +110,9 @@ table! {
     AppendRecords: Counter "quorate_append_records" None ["outcome"]
         "Records in answered appends, by outcome";
     AppendBytes: Counter "quorate_append" Bytes ["outcome"]
-        "Bytes of records in answered appends, as the clients sent them, by outcome";
+        "Bytes of records in answered appends, uncompressed, by outcome";
+    BatchBytes: Counter "quorate_batch" Bytes ["size"]
+        "Batches of appends and copies that this node has checked; size is plain (uncompressed) or stored (as proposed). Their quotient is the compression ratio";
     AckWait: Histogram "quorate_ack_wait_duration" Seconds ["ack" "outcome"]
         "Time that committed appends waited for more copies than a quorum; ack is all or all_applied; outcome is reached, deadline or not_leader";
     AdmissionInFlight: Gauge "quorate_admission_in_flight" Bytes []
@@ -198,6 +200,8 @@ table! {
         "Time to answer a read, including the wait for its consistency level; outcome is ok, marked (served although older than requested), or the reason for refusing it: too_stale, not_leader, deadline, bad_position, unavailable, failed";
     ReadBatches: Counter "quorate_read_batches" None ["source"]
         "Batches sent to readers and tails; source is memory (recently applied batches), disk or archive";
+    ReadUnpacked: Counter "quorate_read_unpacked" Bytes []
+        "Plain size of the batches that were decompressed for readers that don't accept their packing";
     ReadMissed: Counter "quorate_read_missed_records" None []
         "Records between the offset that a read or tail wanted and the start of the log, summed over the TRIMMED answers";
     RecentBytes: Gauge "quorate_read_recent" Bytes ["group"]
