@@ -8,7 +8,9 @@ use quorate_proto::{raft::v1::peer_error::Kind, v1 as wire};
 use quorate_state_machine::{
     read::{CheckPosition, LogRange, StoredBatch, StoredRow},
     store::ReadView,
-    types::{GroupId, LogIndex, Offset, ProducerId, Sequence, TimestampMs, WriterEpoch},
+    types::{
+        GroupId, Incarnation, LogIndex, Offset, ProducerId, Sequence, TimestampMs, WriterEpoch,
+    },
 };
 
 use super::{Repair, RepairError, patching::applied_by};
@@ -46,6 +48,26 @@ impl Peer {
             }
         }
         self.applied >= index
+    }
+
+    /// Whether the view that has just supplied batches may have a cut of `log` that `target` lacks.
+    async fn may_have_later_cut(
+        &mut self,
+        log: Incarnation,
+        target: &ReadView,
+    ) -> Result<bool, RepairError> {
+        let key = runtime::in_place(|| target.key_of_cuts(log))?;
+        let (Some(key), Some(view)) = (key, &mut self.view) else { return Ok(false) };
+        match view.other_rows(key.to_vec(), false).await {
+            Ok(rows) => match rows.first() {
+                Some(row) if row.key == key => Ok(target.lacks_cut_in(row)?),
+                _ => Ok(true),
+            },
+            Err(error) => {
+                tracing::info!(%error, "a replica's cuts are unknown");
+                Ok(true)
+            }
+        }
     }
 
     pub(super) async fn batch_rows(
@@ -109,7 +131,12 @@ impl<'a> Sources<'a> {
         target: &ReadView,
     ) -> Result<Vec<StoredRow>, RepairError> {
         let cut = runtime::in_place(|| target.last_cut(range.log))?;
-        if self.own.as_ref().is_some_and(|own| own.applied().unwrap_or_default().index < cut) {
+        let reached = target.applied().unwrap_or_default().index;
+        let has_other_cuts = |own: &Arc<ReadView>| {
+            own.applied().unwrap_or_default().index < cut
+                || runtime::in_place(|| own.last_cut(range.log)).is_ok_and(|last| last > reached)
+        };
+        if self.own.as_ref().is_some_and(has_other_cuts) {
             // Its batches may be those of the other fork, so they are not rescued either.
             self.unreadable = None;
         } else if let Some(own) = &self.own {
@@ -130,6 +157,10 @@ impl<'a> Sources<'a> {
             if answer.is_ok() && !peer.has_applied(cut).await {
                 tracing::info!(node, "a replica is too far behind to supply {range}");
                 peer.view = None;
+                continue;
+            }
+            if answer.is_ok() && peer.may_have_later_cut(range.log, target).await? {
+                tracing::info!(node, "a replica may have another fork of {range}");
                 continue;
             }
             match answer {

@@ -217,11 +217,32 @@ impl<V: View> Reader<V> {
         Ok(copy.map_or(LogIndex(0), |copy| copy.replaced_at))
     }
 
+    /// Whether the log is a mirror's copy, has been one, or may become one soon.
+    fn may_be_cut(&self, log: Incarnation) -> Result<bool, ViewError> {
+        let Some(log) = self.stored_log(log)? else { return Ok(false) };
+        Ok(self.group.links > 0 || log.mirroring.shown.is_some())
+    }
+
+    /// The key of the row that records the cuts of this log. `None`: it can't have any.
+    pub fn key_of_cuts(&self, log: Incarnation) -> Result<Option<Key>, ViewError> {
+        if !self.may_be_cut(log)? {
+            return Ok(None);
+        }
+        Ok(self.name_of(log)?.map(|name| keys::log(name.as_str())))
+    }
+
+    /// Whether another replica's row at [`Self::key_of_cuts`] has a cut that this view lacks.
+    pub fn lacks_cut_in(&self, row: &StoredRow) -> Result<bool, ViewError> {
+        let theirs = LogMeta::decode(&row.value).map_err(ViewError::damaged("a log's row"))?;
+        let applied = self.applied().unwrap_or_default().index;
+        Ok(theirs.mirroring.copy.is_some_and(|copy| copy.replaced_at > applied))
+    }
+
     /// Whether a mirrored log has another batch in the place of this one. The row is then from a
     /// replica on the other side of a cut.
     pub fn is_from_another_fork(&self, row: &StoredRow) -> Result<bool, ViewError> {
         let key = row.batch_key()?;
-        if self.stored_log(key.incarnation)?.is_none_or(|log| log.mirroring.shown.is_none()) {
+        if !self.may_be_cut(key.incarnation)? {
             return Ok(false);
         }
         let batch = row.batch(key.incarnation, key.last_offset)?;

@@ -8,7 +8,7 @@ use quorate_state_machine::{
     level::FormatLevel,
     mirror::{KeptRows, Role},
     outcome::Refused,
-    read::StoredBatch,
+    read::{LogRange, StoredBatch},
     table::{Limits, Rows},
     types::*,
 };
@@ -213,4 +213,31 @@ fn a_group_that_repeats_a_term_and_an_index_has_not_passed_the_same_point() {
     let point = first.history_point().unwrap();
     assert_eq!(second.applied(), Some(point.at));
     assert!(first.has_passed(point).unwrap() && !second.has_passed(point).unwrap());
+}
+
+#[test]
+fn replicas_on_the_two_sides_of_a_cut_recognize_each_other() {
+    let [mut behind, mut ahead, mut source] = [0; 3].map(site);
+    let write = [Step::Write(vec![(1, false)], None)];
+    play(&mut behind, &write, b"lost");
+    play(&mut ahead, &write, b"lost");
+    source.wait(1);
+    play(&mut source, &write, b"won");
+    seal(&mut behind);
+    let mut runner = seal(&mut ahead);
+    ahead.ok(runner.next(difference(&ahead, &source, Offset(0))));
+
+    let log = ahead.log().incarnation;
+    let behind = behind.group.state.reader().unwrap();
+    let ahead = ahead.group.state.reader().unwrap();
+    let key = behind.key_of_cuts(log).unwrap().unwrap();
+    let row_ahead = &ahead.other_rows(&key, 0).unwrap()[0];
+    assert!(behind.lacks_cut_in(row_ahead).unwrap());
+    assert!(!ahead.lacks_cut_in(row_ahead).unwrap());
+    assert!(behind.applied().unwrap().index < ahead.last_cut(log).unwrap());
+
+    let range = LogRange { log, offsets: Offset(0)..Offset(1) };
+    let lost = &behind.batch_rows(&range, 0).unwrap()[0];
+    assert!(ahead.is_from_another_fork(lost).unwrap());
+    assert!(!behind.is_from_another_fork(lost).unwrap());
 }
