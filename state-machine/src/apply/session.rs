@@ -60,6 +60,9 @@ pub(crate) struct Session<'v, V> {
     changes: u64,
 }
 
+/// Enough for the digest of an entry with a few appends.
+const FOLDED_BYTES: usize = 1024;
+
 /// The tables whose keys begin with an incarnation.
 const OF_INCARNATION: [u8; 6] = [BATCH, PRODUCER, CHUNK, EXPIRY, CURSOR, HOLD];
 
@@ -84,7 +87,7 @@ impl<'v, V: View> Session<'v, V> {
             appended: BTreeMap::new(),
             reshaped: BTreeMap::new(),
             writes: Writes::default(),
-            folded: Vec::new(),
+            folded: Vec::with_capacity(FOLDED_BYTES),
             changes: 0,
         })
     }
@@ -159,7 +162,8 @@ impl<'v, V: View> Session<'v, V> {
         }
         let row = self.view.get(&keys::log(name))?;
         let meta = row.map(|row| LogMeta::decode(&row)).transpose();
-        let value = meta.map_err(ViewError::damaged(&format!("the row of log {name:?}")))?;
+        let value =
+            meta.map_err(|why| ViewError::corrupt(format!("the row of log {name:?}"), why.0))?;
         self.logs.insert(owned(name), Cached { value, dirty: false });
         Ok(())
     }
@@ -416,6 +420,7 @@ impl<'v, V: View> Session<'v, V> {
         assert!(self.folded.is_empty(), "the digest covers all that was decided");
         assert!(self.stored.is_empty(), "storage totals are settled before the writes are made");
         let mut writes = self.writes;
+        writes.0.reserve(self.rows.len() + self.producers.len() + self.logs.len() + 1);
         for (key, row) in self.rows {
             match row {
                 Some(row) => writes.put(key, row),

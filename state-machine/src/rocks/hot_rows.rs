@@ -1,8 +1,6 @@
 //! The small rows that apply used recently. Each append reads those of its group, its log, its producer and its
 //! principal again, and a lookup in RocksDB costs several times more.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use crate::{
@@ -21,9 +19,15 @@ fn is_kept(key: &[u8]) -> bool {
     !matches!(key.first(), Some(&(BATCH | DUE | ROW..=SUCCESSOR | COMPACTION_DUE | ROWS_DUE)))
 }
 
+#[expect(
+    clippy::disallowed_types,
+    reason = "rows are only found by key, so their order never shows"
+)]
+type Rows = std::collections::HashMap<Key, Option<Bytes>>;
+
 /// Each row here equals the one in the store; `None` if there is none. The store maintains this by passing every write to [`Self::follow`].
 #[derive(Default)]
-pub(super) struct HotRows(BTreeMap<Key, Option<Bytes>>);
+pub(super) struct HotRows(Rows);
 
 impl HotRows {
     /// Follows writes that have succeeded.

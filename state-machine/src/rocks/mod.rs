@@ -2,8 +2,10 @@
 //!
 //! There is no WAL. All writes of an apply batch, with the applied point, are one atomic write. So
 //! after a crash the store is at an earlier applied point, and the Raft log is applied again from
-//! there: it is purged only up to a durable snapshot.
+//! there: it is purged only up to a durable snapshot. The writes of small appends are collected in
+//! `deferred` first.
 
+mod deferred;
 mod error;
 mod fronts;
 mod hot_rows;
@@ -28,8 +30,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint};
 
-pub use self::{error::StoreError, options::StoreOptions, view::Frozen};
 use self::{
+    deferred::Deferred,
     fronts::Fronts,
     hot_rows::HotRows,
     reclaim::Ranges,
@@ -37,6 +39,7 @@ use self::{
     segments::{OpenSpans, Segments},
     view::{Cached, ForApply, Live, MetDamage},
 };
+pub use self::{error::StoreError, options::StoreOptions, view::Frozen};
 pub use crate::store::Compression;
 use crate::{
     apply::{self, ApplyItem},
@@ -45,8 +48,11 @@ use crate::{
     read::Reader,
     store::{Logged, MIN_LOGGED_BYTES, SegmentFiles},
     types::{Incarnation, LogPoint},
-    view::{View, Write, Writes},
+    view::{View, ViewError, Write, Writes},
 };
+
+/// What a write batch needs for the type and the lengths of one write.
+const WRITE_OVERHEAD_BYTES: usize = 16;
 
 /// Reads of a frozen state.
 pub type ReadView = Reader<Frozen>;
@@ -61,6 +67,8 @@ pub struct Store {
     unlogged: WriteOptions,
     /// Held for a whole apply, so that each one reads what the one before it wrote.
     writer: Mutex<Writer>,
+    /// Locked after the writer, and never during a write, so that views don't wait for one.
+    deferred: Mutex<Deferred>,
     /// Only apply changes them.
     fronts: Mutex<Fronts>,
     /// How far the state is. Apply moves this after its write, and flush at its end.
@@ -108,6 +116,7 @@ impl Store {
     pub fn open(dir: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
         let store = Self::with(dir, open::writable(dir, options)?, options)?;
         store.open_segments()?;
+        store.deferred.lock().fit_to(options.shared_memtable_bytes());
         Ok(store)
     }
 
@@ -127,6 +136,7 @@ impl Store {
             db: Arc::new(db),
             unlogged: options::unlogged(),
             writer: Mutex::default(),
+            deferred: Mutex::default(),
             fronts: Mutex::default(),
             // There is no WAL: all that a store has when it is opened was flushed.
             points: Mutex::new(Points { applied, durable: applied }),
@@ -147,8 +157,9 @@ impl Store {
     /// Keeps `guard` until the store and the last of its views are dropped. RocksDB opens a file
     /// when it is first read, so the directory must stay as long as a view does.
     #[must_use]
-    pub fn guarded(self, guard: Arc<dyn Any + Send + Sync>) -> Self {
-        Self { guard: Some(guard), ..self }
+    pub fn guarded(mut self, guard: Arc<dyn Any + Send + Sync>) -> Self {
+        self.guard = Some(guard);
+        self
     }
 
     /// Adopts the memtable size that `options` give a store at present.
@@ -162,6 +173,7 @@ impl Store {
             let resized = self.db.set_options(&[("write_buffer_size", &bytes.to_string())]);
             resized.map_err(error::rocks(&self.dir))?;
             *limit = bytes;
+            self.deferred.lock().fit_to(bytes);
         }
         Ok(())
     }
@@ -187,13 +199,9 @@ impl Store {
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
         let mut writer = self.writer.lock();
-        let view = ForApply {
-            rows: (&mut writer.hot_rows).into(),
-            fronts: &self.fronts,
-            store: Live(&self.db),
-        };
-        let (writes, outcomes) = apply::commit(&view, items).map_err(error::view(&self.dir))?;
-        self.carry_out(&mut writer, (items, logged), (writes, outcomes), then)
+        let decided =
+            self.decide(&mut writer, Live(&self.db), items).map_err(error::view(&self.dir))?;
+        self.carry_out(&mut writer, (items, logged), decided, then)
     }
 
     /// The same, unless that takes a read from the disk: then nothing is done, and the result is `None`.
@@ -205,14 +213,20 @@ impl Store {
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Option<Result<Vec<Vec<Outcome>>, StoreError>> {
         let mut writer = self.writer.lock();
-        let view = ForApply {
-            rows: (&mut writer.hot_rows).into(),
-            fronts: &self.fronts,
-            store: Cached(&self.db),
-        };
         // `apply_and` meets any other failure again, and reports it.
-        let decided = apply::commit(&view, items).ok()?;
+        let decided = self.decide(&mut writer, Cached(&self.db), items).ok()?;
         Some(self.carry_out(&mut writer, (items, logged), decided, then))
+    }
+
+    fn decide(
+        &self,
+        writer: &mut Writer,
+        stored: impl View,
+        items: &[ApplyItem],
+    ) -> Result<(Writes, Vec<Vec<Outcome>>), ViewError> {
+        let store = self.deferred.lock().over(stored);
+        let view = ForApply { rows: (&mut writer.hot_rows).into(), fronts: &self.fronts, store };
+        apply::commit(&view, items)
     }
 
     fn carry_out(
@@ -222,8 +236,12 @@ impl Store {
         (writes, outcomes): (Writes, Vec<Vec<Outcome>>),
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
-        self.write(&writes, logged, &mut writer.spans)
-            .inspect_err(|_| writer.spans = OpenSpans::default())?;
+        let is_deferred = self.deferred.lock().try_add(items, &writes);
+        if !is_deferred {
+            self.write_deferred(writer)?;
+            self.write(&writes, logged, &mut writer.spans)
+                .inspect_err(|_| writer.spans = OpenSpans::default())?;
+        }
         writer.hot_rows.follow(&writes);
         self.fronts.lock().follow(&writes);
         if let Some(last) = items.last() {
@@ -326,7 +344,9 @@ impl Store {
 
     fn frozen(&self) -> Frozen {
         let files = self.segments.lock().files.clone();
-        Frozen::new(self.db.clone(), files, self.met_damage.clone(), self.guard.clone())
+        // The lock keeps apply from writing later versions of the deferred rows before RocksDB is frozen.
+        let deferred = self.deferred.lock();
+        Frozen::new(self.db.clone(), &deferred, files, self.met_damage.clone(), self.guard.clone())
     }
 
     /// Makes everything applied before the call durable. Returns the last entry that is known to be
@@ -334,6 +354,7 @@ impl Store {
     pub fn flush(&self) -> Result<Option<LogPoint>, StoreError> {
         // Read before the flush: it may or may not include what is applied meanwhile.
         let applied = self.applied();
+        self.write_applied()?;
         self.flush_memtable(true)?;
         let mut points = self.points.lock();
         points.durable = points.durable.max(applied);
@@ -411,18 +432,16 @@ impl Store {
         own + self.segments.lock().live_bytes()
     }
 
-    /// Size of the memtables, bytes.
+    /// Size of the memtables and of the deferred batches, bytes.
     #[must_use]
     pub fn memtable_bytes(&self) -> u64 {
         let property = self.db.property_int_value("rocksdb.cur-size-all-mem-tables");
-        property.ok().flatten().unwrap_or(0)
+        property.ok().flatten().unwrap_or(0) + self.deferred.lock().bytes() as u64
     }
 }
 
 /// Approximate size of a write batch, so that it is allocated once.
 fn batch_bytes(writes: &Writes, has_pointers: bool) -> usize {
-    /// Type, lengths.
-    const OVERHEAD: usize = 16;
     /// A pointer and its span, with their keys.
     const POINTER: usize = 192;
     let bytes = |write: &Write| match write {
@@ -431,5 +450,5 @@ fn batch_bytes(writes: &Writes, has_pointers: bool) -> usize {
         Write::Delete(key) => key.len(),
         Write::DeleteRange(from, to) => from.len() + to.len(),
     };
-    writes.0.iter().map(|write| bytes(write) + OVERHEAD).sum()
+    writes.0.iter().map(|write| bytes(write) + WRITE_OVERHEAD_BYTES).sum()
 }

@@ -20,7 +20,8 @@ impl Store {
         if self.may_stall() {
             self.flush()?;
         }
-        let _writer = self.writer.lock();
+        let mut writer = self.writer.lock();
+        self.write_deferred(&mut writer)?;
         let live = Reader::new(Live(&self.db)).map_err(&failed)?;
         // A batch that was trimmed meanwhile must not come back.
         if live.still_stored(&last_record).map_err(&failed)?.is_none() {
@@ -37,9 +38,7 @@ impl Store {
 
     /// A view whose scans also show damaged blocks. It is only for [`Reader::rescue`].
     pub fn unverified_view(&self) -> Result<ReadView, StoreError> {
-        let mut view = self.frozen();
-        view.verifies = false;
-        Reader::new(view).map_err(error::view(&self.dir))
+        Reader::new(self.frozen().unverified()).map_err(error::view(&self.dir))
     }
 
     /// Adds rows to a new store. It has to be flushed and opened again before it applies entries.

@@ -10,7 +10,13 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
-use super::{Guard, fronts::Fronts, hot_rows::HotRows, options::MIN_BLOB_BYTES};
+use super::{
+    Guard,
+    deferred::{Deferred, Overlaid},
+    fronts::Fronts,
+    hot_rows::HotRows,
+    options::MIN_BLOB_BYTES,
+};
 use crate::{
     keys::{BATCH, Key},
     planted,
@@ -25,7 +31,7 @@ fn storage(error: rocksdb::Error) -> ViewError {
     }
 }
 
-/// The state as of the last write.
+/// The state as of the last write to RocksDB, without the deferred rows.
 pub(super) struct Live<'a>(pub &'a DB);
 
 impl Live<'_> {
@@ -118,7 +124,7 @@ impl View for Cached<'_> {
 pub(super) struct ForApply<'a, V> {
     pub rows: RefCell<&'a mut HotRows>,
     pub fronts: &'a Mutex<Fronts>,
-    pub store: V,
+    pub store: Overlaid<V>,
 }
 
 impl<V: View> View for ForApply<'_, V> {
@@ -154,11 +160,8 @@ pub(super) type MetDamage = Arc<Mutex<Option<(Key, ViewError)>>>;
 
 /// The state at one moment. It doesn't show later writes, and keeps the database open.
 pub struct Frozen {
-    held: Held,
+    rows: Overlaid<Stored>,
     pub(super) files: Arc<SegmentFiles>,
-    met_damage: MetDamage,
-    /// Whether scans check the checksums of RocksDB's blocks.
-    pub(super) verifies: bool,
     /// Dropped after the database, which this view may be the last to close.
     _guard: Option<Guard>,
 }
@@ -167,19 +170,49 @@ impl Frozen {
     /// `files` is older than the view, so it keeps every segment that the view points into.
     pub(super) fn new(
         db: Arc<DB>,
+        deferred: &Deferred,
         files: Arc<SegmentFiles>,
         met_damage: MetDamage,
         guard: Option<Guard>,
     ) -> Self {
-        Self {
-            held: Held::new(db, |db| db.snapshot()),
-            files,
-            met_damage,
-            verifies: true,
-            _guard: guard,
-        }
+        let stored = Stored { held: Held::new(db, |db| db.snapshot()), met_damage, verifies: true };
+        Self { rows: deferred.over(stored), files, _guard: guard }
     }
 
+    /// Makes its scans show damaged blocks too.
+    pub(super) fn unverified(mut self) -> Self {
+        self.rows.store.verifies = false;
+        self
+    }
+}
+
+impl View for Frozen {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        self.rows.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        self.rows.scan(from, to, visit)
+    }
+
+    fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
+        self.rows.last_key(from, to)
+    }
+
+    fn segment_files(&self) -> Option<&SegmentFiles> {
+        Some(&self.files)
+    }
+}
+
+/// RocksDB's part of a frozen state.
+struct Stored {
+    held: Held,
+    met_damage: MetDamage,
+    /// Whether scans check the checksums of RocksDB's blocks.
+    verifies: bool,
+}
+
+impl Stored {
     fn note(&self, key: &[u8], error: &ViewError) {
         if error.is_damage() {
             *self.met_damage.lock() = Some((Key::from_slice(key), error.clone()));
@@ -191,7 +224,7 @@ impl Frozen {
     }
 }
 
-impl View for Frozen {
+impl View for Stored {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         let value = self.snapshot().get_pinned(key).map_err(storage);
         let value = value.inspect_err(|error| self.note(key, error))?;
@@ -213,10 +246,6 @@ impl View for Frozen {
         }
         last_key(self.snapshot().raw_iterator_opt(range(from, to)))
             .inspect_err(|error| self.note(from, error))
-    }
-
-    fn segment_files(&self) -> Option<&SegmentFiles> {
-        Some(&self.files)
     }
 }
 
