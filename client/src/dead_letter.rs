@@ -210,7 +210,9 @@ impl Client {
             let limits = Retention::of(&target).unwrap_or_default();
             let records = target.next_offset.saturating_sub(target.start_offset);
             let is_full = limits.max_records.is_some_and(|max| records >= max)
-                || limits.max_bytes.is_some_and(|max| target.stored_bytes >= max);
+                || limits
+                    .max_bytes
+                    .is_some_and(|max| target.sent_bytes.unwrap_or(target.stored_bytes) >= max);
             if is_full && limits.on_full == OnFull::RefuseAppends {
                 return Err(Error::of(ErrorKind::LogFull, "it is full, and refuses appends"));
             }

@@ -11,6 +11,7 @@ use crate::{
     access::{self, Permission, PrincipalName},
     append,
     apply::{Applied, Context, Done, Session},
+    batch::Body,
     codec::{Input, Length, Malformed, Output, put_text},
     cursor::Ack,
     level::FormatLevel,
@@ -265,6 +266,35 @@ impl Command {
         let mut length = Length(size_of::<u32>());
         self.encode(&mut length);
         length.0
+    }
+
+    /// [`Self::encoded_len`], with the plain size for each packed batch.
+    #[must_use]
+    pub fn plain_len(&self) -> usize {
+        let mut length = self.encoded_len();
+        self.visit_bodies(&mut |body| length = length + body.plain_len() - body.stored_len());
+        length
+    }
+
+    /// Visits the batches that may be packed.
+    pub(crate) fn visit_bodies(&self, visit: &mut dyn FnMut(&Body)) {
+        match self {
+            Self::Append(parts) | Self::Step { parts, .. } => {
+                parts.iter().for_each(|part| visit(&part.batch.body));
+            }
+            Self::CopyLogs(copy) => {
+                let batches = copy.logs.iter().flat_map(|log| &log.batches);
+                batches.for_each(|batch| visit(&batch.body()));
+            }
+            Self::MirrorLogs(mirror) => {
+                for log in &mirror.logs {
+                    let batches = log.batches.iter().chain(&log.reshape.earlier);
+                    batches.for_each(|batch| visit(&batch.body()));
+                }
+            }
+            Self::As { command, .. } => command.visit_bodies(visit),
+            _ => {}
+        }
     }
 }
 

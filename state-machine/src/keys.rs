@@ -9,7 +9,7 @@
 //! | log      | `L` name                                                        | [`crate::values::LogMeta`]   |
 //! | name     | `N` incarnation                                                 | the log's name               |
 //! | attrs    | `E` incarnation                                                 | [`crate::attributes::Attributes`] |
-//! | batch    | `B` incarnation, last offset, timestamp, bytes before           | part ([`crate::entry`])      |
+//! | batch    | `B` incarnation, last offset, timestamp, bytes before, [saved]  | part ([`crate::entry`])      |
 //! | producer | `P` incarnation, producer id                                    | [`crate::producers`] head       |
 //! | chunk    | `Q` incarnation, producer id, slot u8                           | [`crate::producers`] chunk      |
 //! | expiry   | `X` incarnation, bucket, producer id                            | empty                        |
@@ -50,12 +50,13 @@
 //! A batch has the offset of its *last* record in its key, so a seek to any offset finds the batch
 //! that holds it. The key also holds what apply decided about the batch, because the value is a
 //! slice of the Raft entry. "Bytes before" counts all earlier batches of the log, trimmed ones
-//! included: the bytes that a trim frees are the difference of two such numbers.
+//! included: the bytes that a trim frees are the difference of two such numbers. It counts plain
+//! bytes. "Saved" is the same sum of [`crate::retention::savings`]: a varint, left out if it is 0.
 
 use smallvec::SmallVec;
 
 use crate::{
-    codec::{Input, Malformed},
+    codec::{Input, Malformed, put_varint},
     types::{Incarnation, LogIndex, Offset, ProducerId, TimestampMs},
 };
 
@@ -452,15 +453,24 @@ pub struct BatchKey {
     /// Offset of the batch's last record.
     pub last_offset: Offset,
     pub timestamp: TimestampMs,
-    /// Bytes of all batches of the log before this one, trimmed ones included.
+    /// Plain bytes of all batches of the log before this one, trimmed ones included.
     pub bytes_before: u64,
+    /// The [savings](crate::retention::savings) of the same batches.
+    pub saved_before: u64,
 }
 
 impl BatchKey {
     /// The stored form.
     #[must_use]
     pub fn key(&self) -> Key {
-        key(BATCH, [self.incarnation.0, self.last_offset.0, self.timestamp.0, self.bytes_before])
+        let numbers = [self.incarnation.0, self.last_offset.0, self.timestamp.0, self.bytes_before];
+        let mut stored = key(BATCH, numbers);
+        if self.saved_before > 0 {
+            let mut saved = Vec::new();
+            put_varint(&mut saved, self.saved_before);
+            stored.extend_from_slice(&saved);
+        }
+        stored
     }
 
     /// Reads a stored key.
@@ -474,6 +484,12 @@ impl BatchKey {
             last_offset: Offset(input.u64_be()?),
             timestamp: TimestampMs(input.u64_be()?),
             bytes_before: input.u64_be()?,
+            saved_before: match input.0.last() {
+                None => 0,
+                // Apply deletes a batch by the key that it encodes again.
+                Some(0) => return Err(Malformed("a number that is not in its shortest form")),
+                Some(_) => input.varint()?,
+            },
         };
         input.end()?;
         Ok(this)
@@ -640,6 +656,7 @@ mod tests {
             last_offset: Offset(last),
             timestamp: TimestampMs(ts),
             bytes_before: 1,
+            saved_before: ts,
         };
         assert!(at(255, 9).key() < at(256, 1).key());
         assert!(batches_from(Incarnation(7), Offset(5)) <= at(5, 0).key());

@@ -192,6 +192,8 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Placement, 1, FormatLevel::SPLITS),
     (Form::Ties, 1, FormatLevel::SAFEGUARDS),
     (Form::Log, 13, FormatLevel::SAFEGUARDS), // its lineage, then another form
+    (Form::Log, 14, FormatLevel::SAFEGUARDS), // its savings, then another form
+    (Form::Part, 4, FormatLevel::SAFEGUARDS), // packed, or with a sent size
 ];
 
 /// The meaning of a number.

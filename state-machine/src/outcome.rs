@@ -172,8 +172,10 @@ pub struct LogDescription {
     pub created: TimestampMs,
     /// Timestamp of the newest record (0: none yet).
     pub last_timestamp: TimestampMs,
-    /// Bytes of the batches that are not entirely trimmed.
+    /// Plain bytes of the batches that are not entirely trimmed.
     pub stored_bytes: u64,
+    /// The same batches as they were sent, if the log's retention counts that size.
+    pub sent_bytes: Option<u64>,
     /// Number of producers that it remembers.
     pub producers: u64,
     /// The level of reads that don't ask for one; `None` for the cluster's default.
@@ -456,6 +458,9 @@ pub enum Refused {
          of all records with `quorate log retention`"
     )]
     TtlWithoutTable(LogName),
+    /// Apply needs the records of a table's batch, and never unpacks.
+    #[error("log {0:?} became a table while this request was in flight; send it again")]
+    PackedForTable(LogName),
     /// A record of the batch has no key, or one that is too long for a table.
     #[error("{}", bad_key(.log, *.record, *.key_bytes))]
     BadKey {
@@ -582,6 +587,7 @@ impl Refused {
             Self::NoTable(_) => 37,
             Self::NoKeyAccess(_) => 51,
             Self::RowsNotReady(_) => 52,
+            Self::PackedForTable(_) => 53,
             Self::BadKey { .. } => 38,
             Self::KeyMismatch { .. } => 39,
             Self::TableFull { .. } => 40,

@@ -23,7 +23,7 @@ pub use self::{
     export::Exported,
     lag::{CursorLag, LaggingCursors},
     rows::{RowCheck, RowPage},
-    stored_rows::StoredRow,
+    stored_rows::{StoredRow, Sums},
 };
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},

@@ -11,6 +11,9 @@ pub(crate) const SUFFIX: &str = "/#";
 /// The attribute of every partition after the first.
 pub const PARTITION_OF: &str = "kafka.partition_of";
 
+/// An attribute that the first partition of every topic has.
+pub const PARTITIONS: &str = "kafka.partitions";
+
 const MAX_PARTITIONS: u32 = 10_000;
 
 /// The topic, if `log` is named like one of its partitions after the first.
@@ -30,4 +33,9 @@ pub(crate) fn includes(topic: &str, text: &str) -> bool {
 #[must_use]
 pub fn is_marked(attributes: Option<&Attributes>) -> bool {
     attributes.is_some_and(|attributes| attributes.entries().contains_key(PARTITION_OF))
+}
+
+/// Whether a log with these attributes is any partition of a topic, the first included.
+pub(crate) fn is_part(attributes: &Attributes) -> bool {
+    is_marked(Some(attributes)) || attributes.entries().contains_key(PARTITIONS)
 }

@@ -2,8 +2,6 @@
 
 use std::{fmt, sync::Arc};
 
-use bytes::Bytes;
-
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -140,15 +138,16 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// A validated, serialized `RecordBatch`, exactly as the producer encoded it.
+/// A validated batch of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// The protobuf bytes.
-    pub bytes: Bytes,
-    /// Number of records in `bytes`, at least 1.
+    pub body: crate::batch::Body,
+    /// Number of its records, at least 1.
     pub count: u32,
-    /// CRC32C of `bytes`.
+    /// CRC32C of the plain batch.
     pub crc32c: u32,
+    /// The size in which a Kafka producer sent it, if that is below its plain size.
+    pub sent_bytes: Option<u32>,
     pub fields: crate::batch::Fields,
 }
 

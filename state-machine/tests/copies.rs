@@ -339,7 +339,7 @@ fn an_administrator_keeps_the_owner_and_others_pay_for_their_copies() {
     };
     let changes = vec![
         (who("root"), Some(principal(&[Action::Admin], None))),
-        (who("limited"), Some(principal(&CopyLogs::ACTIONS, Some(pair().bytes.len() as u64)))),
+        (who("limited"), Some(principal(&CopyLogs::ACTIONS, Some(pair().body.plain_len() as u64)))),
         (who("writer"), Some(principal(&[Action::Create, Action::Append], None))),
     ];
     let (expected, node_secret) = (AccessRevision(0), [1; 32]);
@@ -384,7 +384,7 @@ fn an_archiver_holds_acknowledged_records_but_acknowledges_none() {
     assert_eq!(group.retain(), 0, "no consumer has seen them");
     group.set_cursor("worker", 10, None);
     assert_eq!(group.retain(), 4, "the rest is not archived");
-    group.set_cursor("_archive.1", 4, Some(2 * pair().bytes.len() as u64));
+    group.set_cursor("_archive.1", 4, Some(2 * pair().body.plain_len() as u64));
     assert_eq!(group.retain(), 6, "a hold has its limit");
     let exported = group.state.reader().unwrap().exported(&group.log()).unwrap();
     assert!(exported.cursors.iter().map(|(name, _)| name.as_str()).eq(["worker"]));

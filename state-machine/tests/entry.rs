@@ -159,7 +159,7 @@ proptest! {
         prop_assert_eq!(&read, &commands);
         for command in &read {
             let Command::Append(parts) = command else { continue };
-            prop_assert!(parts.iter().all(|part| inside(&entry, &part.batch.bytes)), "no copy");
+            prop_assert!(parts.iter().all(|part| inside(&entry, part.batch.body.as_plain().unwrap())), "no copy");
         }
     }
 
@@ -183,9 +183,9 @@ proptest! {
             prop_assert_eq!(header.producer, part.producer);
             prop_assert_eq!(header.incarnation, part.incarnation);
             prop_assert_eq!((header.count, header.crc32c), (part.batch.count, part.batch.crc32c));
-            prop_assert_eq!(&view.stored[at..], &part.batch.bytes[..]);
-            prop_assert_eq!(view.batch(), part.batch.bytes.clone());
-            prop_assert_eq!(view.batch_len(), part.batch.bytes.len());
+            prop_assert_eq!(&view.stored[at..], &part.batch.body.as_plain().unwrap()[..]);
+            prop_assert_eq!(view.body(), part.batch.body.clone());
+            prop_assert_eq!(view.plain_len(), part.batch.body.plain_len());
         }
     }
 
@@ -214,7 +214,7 @@ fn the_largest_overheads_are_as_stated() {
         keys: None,
         counting: Some(Counting { epoch: u32::MAX, may_resume: true }),
     };
-    let bytes = part.batch.bytes.len();
+    let bytes = part.batch.body.plain_len();
     for parts in [1, 2, 64] {
         let mut entry = EntryBuilder::with_tenure(Tenure { term: Term(1), ms: 1 });
         entry.push(&Command::Append(vec![part.clone(); parts]));

@@ -142,7 +142,7 @@ proptest! {
         let validated = Batch::validate(theirs.clone(), Some(crc32c::crc32c(&theirs)));
         let validated = validated.expect("within all limits");
         prop_assert_eq!(validated.count as usize, message.records.len());
-        prop_assert_eq!(validated.bytes.as_ptr(), theirs.as_ptr(), "nothing is copied");
+        prop_assert_eq!(validated.body.as_plain().unwrap().as_ptr(), theirs.as_ptr(), "nothing is copied");
         prop_assert_eq!(records(&ours), Ok(message.records));
     }
 

@@ -158,7 +158,7 @@ proptest! {
                     let done = group.run_at(write(&changes, &conditions), NOW + elapsed);
                     prop_assert_eq!(done.is_ok(), holds, "{:?}", done);
                     for (change, offset) in changes.iter().zip(next..).filter(|_| holds) {
-                        let (record, deleted) = (batch(&[*change]).bytes.slice(2..), change.1.is_none());
+                        let (record, deleted) = (batch(&[*change]).body.as_plain().unwrap().slice(2..), change.1.is_none());
                         model.insert(change.0, (offset, record, deleted.then_some(elapsed)));
                     }
                     model.retain(|_, row| !holds || row.2.is_none_or(|at| elapsed < at + 20));
@@ -362,7 +362,8 @@ fn the_space_of_a_deleted_table_comes_back_also_after_a_restart() {
 }
 
 fn row(offset: u64, change: Change<'_>) -> Row {
-    Row::new(Offset(offset), TimestampMs(1), batch(&[change]).bytes.slice(2..)).unwrap()
+    Row::new(Offset(offset), TimestampMs(1), batch(&[change]).body.as_plain().unwrap().slice(2..))
+        .unwrap()
 }
 
 fn copied(first: u64, changes: &[Change<'_>]) -> CopiedBatch {

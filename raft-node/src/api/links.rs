@@ -473,6 +473,7 @@ mod tests {
     #[test]
     fn nodes_and_clients_agree_on_the_logs_of_a_topic() {
         assert_eq!(topic::PARTITION_OF, topics::PARTITION_OF);
+        assert_eq!(topic::PARTITIONS, topics::PARTITIONS);
         let pattern = patterns::of_topic("t");
         let rule = Logs::parse(&pattern).unwrap();
         let numbered = (0..=topics::MAX_PARTITIONS).map(|index| topics::log_name("t", index));

@@ -45,6 +45,7 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         created_ms: log.created.0,
         last_timestamp_ms: log.last_timestamp.0,
         stored_bytes: log.stored_bytes,
+        sent_bytes: log.sent_bytes,
         producers: log.producers,
         read_level: log.read_level.map(read::wire_level),
         retention: log.retention.map(retention::to_wire),

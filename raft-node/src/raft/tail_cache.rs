@@ -189,7 +189,7 @@ impl TailCache {
                     }
                     // All other batches are slices of the entry's payload.
                     if matches!(accepted, Accepted::RowsRemoved(_) | Accepted::LinkChanged(..)) {
-                        entry.bytes += batch.bytes.len();
+                        entry.bytes += batch.body.stored_len();
                     }
                     inner.appended(log, batch, item.at, limit_bytes > 0);
                 }
@@ -336,8 +336,8 @@ impl Log {
         let found: Vec<StoredBatch> = kept
             .range(first..)
             .take_while(|batch| {
-                let fits = bytes == 0 || bytes + batch.bytes.len() <= max_bytes;
-                bytes += batch.bytes.len();
+                let fits = bytes == 0 || bytes + batch.body.plain_len() <= max_bytes;
+                bytes += batch.body.plain_len();
                 fits && batch.first_offset < to
             })
             .cloned()

@@ -255,7 +255,11 @@ fn batches_share_the_memory_of_their_entry() {
     let one = pair.recent.batches(log, Offset(0), Offset(1), 1).unwrap();
     let other = pair.recent.batches(log, Offset(0), Offset(9), usize::MAX).unwrap();
     assert_eq!(one, other);
-    assert_eq!(one[0].bytes.as_ptr(), other[0].bytes.as_ptr(), "shared, not copied");
+    assert_eq!(
+        one[0].plain().unwrap().as_ptr(),
+        other[0].plain().unwrap().as_ptr(),
+        "shared, not copied"
+    );
 }
 
 #[test]
@@ -294,11 +298,11 @@ fn a_replaced_state_leaves_no_gap() {
     pair.apply(&[vec![append(0, 40)]]);
     assert_eq!(pair.recent.batches(log, Offset(2), Offset(4), usize::MAX), None);
     let kept = pair.recent.batches(log, Offset(3), Offset(4), usize::MAX).unwrap();
-    assert_eq!(kept[0].bytes.len(), append_len(40));
+    assert_eq!(kept[0].body.plain_len(), append_len(40));
 }
 
 fn append_len(bytes: usize) -> usize {
-    part(0, &[vec![1; bytes]], None).batch.bytes.len()
+    part(0, &[vec![1; bytes]], None).batch.body.plain_len()
 }
 
 #[test]

@@ -374,6 +374,7 @@ mod tests {
             created: TimestampMs(1),
             last_timestamp: TimestampMs(1),
             stored_bytes: 1,
+            sent_bytes: None,
             producers: 0,
             read_level: None,
             retention: None,

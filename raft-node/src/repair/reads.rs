@@ -107,7 +107,7 @@ fn fitting(
     for row in rows {
         let next = batches.last().map_or(range.offsets.start, StoredBatch::next_offset);
         let batch = row.batch(range.log, next)?;
-        bytes += batch.bytes.len();
+        bytes += batch.body.plain_len();
         if bytes > max_bytes && !batches.is_empty() {
             break;
         }

@@ -6,7 +6,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_proto::{raft::v1::peer_error::Kind, v1 as wire};
 use quorate_state_machine::{
-    read::{CheckPosition, LogRange, StoredBatch, StoredRow},
+    batch::Body,
+    read::{CheckPosition, LogRange, StoredBatch, StoredRow, Sums},
     store::ReadView,
     types::{
         GroupId, Incarnation, LogIndex, Offset, ProducerId, Sequence, TimestampMs, WriterEpoch,
@@ -180,10 +181,17 @@ impl<'a> Sources<'a> {
         };
         let lacking = self.unreadable_from(range).unwrap_or(first);
         let batch = self.repair.archived(target, &lacking).await?;
-        let bytes_before =
-            runtime::in_place(|| target.bytes_before(range.log, batch.first_offset))?;
+        let own = self.own.as_ref().filter(|own| own.applied().unwrap_or_default().index >= cut);
+        let sums = runtime::in_place(|| {
+            let computed = target.sums_before(range.log, batch.first_offset)?;
+            // An archiver of version 0.8.0 drops the sent sizes, which the stored key includes.
+            let stored = target
+                .stored_sums(range.log, &batch)
+                .or_else(|| own?.stored_sums(range.log, &batch));
+            Ok::<_, RepairError>(stored.unwrap_or(computed))
+        })?;
         self.used.insert("the archive".to_owned());
-        Ok(vec![StoredRow::of_batch(range.log, bytes_before, &batch)])
+        Ok(vec![StoredRow::of_batch(range.log, sums, &batch)])
     }
 
     /// The records at the start of `range` that this replica is known to be unable to read.
@@ -228,11 +236,11 @@ impl Repair {
         if local.iter().flatten().any(|local| local.stored_crc32c != batch.crc32c) {
             return Err(RepairError::Archive(format!("it has other records at {range}")));
         }
-        Ok(StoredRow::of_batch(range.log, 0, &batch).batch(range.log, offset)?)
+        Ok(StoredRow::of_batch(range.log, Sums::default(), &batch).batch(range.log, offset)?)
     }
 }
 
-/// `None` if its producer's id is invalid.
+/// A batch from an archive, which has only plain ones. `None` if its producer's id is invalid.
 fn from_wire(batch: wire::StoredBatch) -> Option<StoredBatch> {
     let producer = match &batch.producer {
         Some(by) => Some((ProducerId(by.id[..].try_into().ok()?), Sequence(by.sequence))),
@@ -242,7 +250,8 @@ fn from_wire(batch: wire::StoredBatch) -> Option<StoredBatch> {
         first_offset: Offset(batch.first_offset),
         count: batch.count,
         timestamp: TimestampMs(batch.timestamp_ms),
-        bytes: batch.batch,
+        body: Body::Plain(batch.batch),
+        sent_bytes: batch.sent_bytes,
         crc32c: batch.batch_crc32c,
         writer_epoch: batch.writer_epoch.map(WriterEpoch),
         producer,

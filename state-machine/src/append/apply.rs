@@ -17,7 +17,6 @@ use super::guard;
 use crate::{
     access::PrincipalName,
     apply::{Applied, Context, Done, Session, or_refuse},
-    batch::Fields,
     codec::owned,
     command::{Append, CursorId, PartView},
     cursor::{self, Ack, apply::Acknowledged},
@@ -33,7 +32,8 @@ use crate::{
         Head, Order, Remembered,
         apply::{First, Writer, lookup, remember},
     },
-    record_times, retention,
+    record_times,
+    retention::{self, savings},
     table::{self, append::Changes},
     types::{Incarnation, Offset, Sequence, TimestampMs, WriterEpoch},
     values::LogMeta,
@@ -170,7 +170,7 @@ fn over_quota<V: View>(
         if let Verdict::New { log, rows, .. } = verdict
             && let Some(owner) = &log.owner
         {
-            wanted.entry(owner).or_insert((0, log)).0 += rows.charge(log, part.batch_len() as u64);
+            wanted.entry(owner).or_insert((0, log)).0 += rows.charge(log, part.plain_len() as u64);
         }
     }
     for (owner, (bytes, log)) in wanted {
@@ -320,7 +320,7 @@ fn conditions<V: View>(
     }
     if let Some(retained) = log.retained
         && let Some(limit) =
-            retained.retention.refuses(log, h.count.into(), part.batch_len() as u64)
+            retained.retention.refuses(log, h.count.into(), counted_bytes(session, log, part)?)
         && !(session.has(FormatLevel::SAFEGUARDS)
             && table::append::only_removes_rows(session, log, part)?)
     {
@@ -329,10 +329,22 @@ fn conditions<V: View>(
     if log.next_offset.0.checked_add(u64::from(h.count)).is_none() {
         return Ok(Some(Refused::Overflow { log: name(), what: "the next offset" }));
     }
-    if log.total_bytes.checked_add(part.batch_len() as u64).is_none() {
+    if log.total_bytes.checked_add(part.plain_len() as u64).is_none() {
         return Ok(Some(Refused::Overflow { log: name(), what: "the number of bytes" }));
     }
     Ok(None)
+}
+
+/// What a part adds to the size that its log's retention limits.
+fn counted_bytes<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    part: &PartView<'_>,
+) -> Result<u64, ViewError> {
+    Ok(match part.header.sent_bytes {
+        Some(sent) if savings::are_deducted(session, log)? => u64::from(sent),
+        _ => part.plain_len() as u64,
+    })
 }
 
 fn write_part<V: View>(
@@ -347,9 +359,7 @@ fn write_part<V: View>(
     let first_offset = log.next_offset;
     let next_offset = Offset(first_offset.0 + u64::from(count));
     let timestamp = log.last_timestamp.max(context.timestamp);
-    let bytes = part.batch_len() as u64;
-    let batch = (&part.stored, part.header.fields);
-    let key = store_batch(session, &mut log, next_offset, timestamp, batch, bytes);
+    let key = store_batch(session, &mut log, next_offset, timestamp, &part.header, &part.stored)?;
     rows.write(session, &mut log, timestamp)?;
     retention::apply::appended(session, &mut log, first_offset, &key);
     if let Some(writer) = producer {
@@ -368,26 +378,29 @@ fn write_part<V: View>(
     Ok((log, appended))
 }
 
-/// Adds a batch of `bytes` bytes at the end of a log. `stored` also has its header. The caller stores the log.
+/// Adds a batch at the end of a log. `stored` begins with `header`. The caller stores the log.
 pub(crate) fn store_batch<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     next_offset: Offset,
     timestamp: TimestampMs,
-    (stored, fields): (&Bytes, Fields),
-    bytes: u64,
-) -> BatchKey {
+    header: &PartHeader,
+    stored: &Bytes,
+) -> Result<BatchKey, ViewError> {
     assert!(next_offset > log.next_offset, "a batch extends its log");
-    record_times::add(session, log, fields, timestamp);
+    record_times::add(session, log, header.fields, timestamp);
     let key = BatchKey {
         incarnation: log.incarnation,
         last_offset: Offset(next_offset.0 - 1),
         timestamp,
         bytes_before: log.total_bytes,
+        saved_before: log.savings.total_bytes,
     };
     log.digest = digest::of_batch(log.digest, &key, stored);
     (log.next_offset, log.last_timestamp) = (next_offset, timestamp);
-    log.total_bytes += bytes;
+    let stored_len = stored.len() - header.encoded_len();
+    log.total_bytes += header.plain_len(stored_len) as u64;
+    savings::add(session, log, header.saved_bytes(stored_len))?;
     session.put_batch(key, stored.clone());
-    key
+    Ok(key)
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::header::PartHeader;
 use crate::{
     access::{Action, Permission},
+    batch::Body,
     codec::{Input, Malformed, Output, owned, put_text},
     command::{Command, CommandView, CursorId, Kinds, answer},
     cursor::{self, Ack},
@@ -164,16 +165,14 @@ impl AppendPart {
             producer: self.producer,
             counting: self.counting,
             incarnation: self.incarnation,
-            count: self.batch.count,
-            crc32c: self.batch.crc32c,
-            fields: self.batch.fields,
+            ..PartHeader::of(&self.batch)
         };
-        let length = header.encoded_len() + self.batch.bytes.len();
+        let length = header.encoded_len() + self.batch.body.stored_len();
         let length = u32::try_from(length).expect("edge limits keep parts below 4 GiB");
         put_text(out, self.log.as_str());
         out.extend_from_slice(&length.to_le_bytes());
         out.put_with(header.encoded_len(), |out| header.put(out));
-        out.extend_from_slice(&self.batch.bytes);
+        out.extend_from_slice(self.batch.body.stored());
     }
 }
 
@@ -204,7 +203,7 @@ impl<'a> PartView<'a> {
         let (header, batch_at) =
             if kind == GUARDED { PartHeader::parse_any(part)? } else { PartHeader::parse(part)? };
         // An end-to-end check: the bytes to store are those that were accepted from the client.
-        if crc32c::crc32c(&part[batch_at..]) != header.crc32c {
+        if crc32c::crc32c(&part[batch_at..]) != header.stored_crc32c() {
             return Err(Malformed("a batch does not have its checksum"));
         }
         Ok(Self { log, header, keys: None, stored: entry.slice_ref(part), batch_at })
@@ -215,10 +214,10 @@ impl<'a> PartView<'a> {
         self.header.count == 0
     }
 
-    /// The serialized batch: a slice of the entry.
+    /// The batch: a slice of the entry.
     #[must_use]
-    pub fn batch(&self) -> Bytes {
-        self.stored.slice(self.batch_at..)
+    pub fn body(&self) -> Body {
+        self.header.body(self.stored.slice(self.batch_at..))
     }
 
     /// The encoded [`Self::header`].
@@ -226,10 +225,10 @@ impl<'a> PartView<'a> {
         &self.stored[..self.batch_at]
     }
 
-    /// Bytes of the serialized batch.
+    /// The plain size of the batch.
     #[must_use]
-    pub fn batch_len(&self) -> usize {
-        self.stored.len() - self.batch_at
+    pub fn plain_len(&self) -> usize {
+        self.header.plain_len(self.stored.len() - self.batch_at)
     }
 
     pub(crate) fn to_part(&self) -> AppendPart {
@@ -243,7 +242,8 @@ impl<'a> PartView<'a> {
             incarnation: h.incarnation,
             keys: self.keys.clone(),
             batch: Batch {
-                bytes: self.batch(),
+                body: self.body(),
+                sent_bytes: h.sent_bytes,
                 count: h.count,
                 crc32c: h.crc32c,
                 fields: h.fields,

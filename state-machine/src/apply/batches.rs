@@ -189,7 +189,8 @@ impl<V: View> Session<'_, V> {
         if *start > log.next_offset {
             return Err(missing(name, *start));
         }
-        if trimmed > log.total_bytes {
+        let saved = first.map_or(log.savings.total_bytes, |batch| batch.saved_before);
+        if trimmed > log.total_bytes || saved > log.savings.total_bytes {
             return Err(ViewError::corrupt(
                 format!("log {name:?}"),
                 format!("the batch of offset {start} counts more bytes than the log"),
@@ -203,6 +204,7 @@ impl<V: View> Session<'_, V> {
             None => self.writes.delete_range(key(log.start_offset), key(*start)),
         }
         (log.start_offset, log.trimmed_bytes) = (*start, trimmed);
+        log.savings.trimmed_bytes = saved;
         Ok(())
     }
 }

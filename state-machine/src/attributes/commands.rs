@@ -9,6 +9,7 @@ use crate::{
     level::FormatLevel,
     logs,
     outcome::{LogDescription, Refused},
+    retention::{AT_ONCE, apply::set_due},
     types::{Incarnation, LogName},
     view::View,
 };
@@ -70,7 +71,11 @@ impl Replicated for SetAttributes {
                 return Ok(Done::refused(Some(&log), refused));
             };
             let new = Versioned { version, attributes: self.attributes.clone() };
+            let counted_bytes = log.counted_bytes();
             store(session, &mut log, Some(&new))?;
+            if log.counted_bytes() > counted_bytes {
+                set_due(session, &mut log, Some(AT_ONCE));
+            }
             session.set_log(name.as_str(), Some(log.clone()));
         }
         Ok(Done::accepted(Some(&log), describe(session, name, &log)?))

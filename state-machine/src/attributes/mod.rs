@@ -146,6 +146,8 @@ pub(crate) fn store<V: View>(
     session.fold(row.as_deref().unwrap_or(&[0]));
     session.set_row(key(log.incarnation), row);
     log.attributes_version = new.map_or(0, |new| new.version);
+    log.savings.in_topic = log.savings.total_bytes > 0
+        && new.is_some_and(|new| crate::topic::is_part(&new.attributes));
     Ok(())
 }
 

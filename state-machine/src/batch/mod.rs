@@ -5,12 +5,15 @@
 //! two readers might understand differently is refused: unknown fields, duplicate fields, bytes
 //! after the end.
 
+mod body;
 mod encode;
 mod walk;
 
 use bytes::Bytes;
+pub use quorate_packing::{Packed, Packing};
 
 pub use self::{
+    body::Body,
     encode::{RecordRef, encode},
     walk::{Headers, RecordView, Records, records},
 };
@@ -87,7 +90,8 @@ impl Batch {
     #[must_use]
     pub fn empty() -> Self {
         Self {
-            bytes: Bytes::new(),
+            body: Body::Plain(Bytes::new()),
+            sent_bytes: None,
             count: 0,
             crc32c: crc32c::crc32c(&[]),
             fields: Fields::default(),
@@ -129,9 +133,12 @@ impl Batch {
             count += 1;
             check_batch_records(count)?;
         }
+        let body = Body::Plain(bytes);
         match u32::try_from(count) {
             Ok(0) => Err(BatchError::Empty),
-            Ok(count) => Ok((Self { bytes, count, crc32c: actual, fields }, level)),
+            Ok(count) => {
+                Ok((Self { body, count, crc32c: actual, sent_bytes: None, fields }, level))
+            }
             Err(_) => unreachable!("MAX_BATCH_RECORDS fits 32 bits"),
         }
     }

@@ -10,6 +10,7 @@ use crate::{
     append,
     apply::{Applied, Context, Done, Session, or_refuse},
     attributes,
+    batch::Body,
     command::{CopiedBatch, CopyLogs, FinishCopy, LogCopy},
     cursor, keys,
     limits::MAX_LOGS_PER_GROUP,
@@ -184,12 +185,16 @@ pub(crate) fn new_batches<'a>(
         if batch.next_offset().0 == u64::MAX || sequence == u64::MAX {
             return Err(Refused::Overflow { log: log_name(), what: "an offset or a sequence" });
         }
-        let at = (batch.first_offset, batch.header.count);
-        // A topic may have got this batch under another policy.
-        let needs_keys = log.table.as_ref().is_some_and(|table| table.limits.cleanup.is_none());
-        if needs_keys && last_records(&batch.batch(), at).is_err() {
-            let why = "a record has no key that a table accepts";
-            return Err(Refused::BadCopy { log: log_name(), why });
+        if let Some(table) = &log.table {
+            let Body::Plain(records) = batch.body() else {
+                return Err(Refused::PackedForTable(log_name()));
+            };
+            let at = (batch.first_offset, batch.header.count);
+            // A topic may have got this batch under another policy.
+            if table.limits.cleanup.is_none() && last_records(&records, at).is_err() {
+                let why = "a record has no key that a table accepts";
+                return Err(Refused::BadCopy { log: log_name(), why });
+            }
         }
         (next, time) = (batch.next_offset(), batch.timestamp);
     }
@@ -207,10 +212,12 @@ pub(crate) fn write_batches<V: View>(
         let (first_offset, next_offset) = (batch.first_offset, batch.next_offset());
         let (timestamp, header) = (batch.timestamp, batch.header);
         let before = log.next_offset;
-        let stored = (&batch.stored, header.fields);
-        append::store_batch(session, log, next_offset, timestamp, stored, batch.bytes());
+        append::store_batch(session, log, next_offset, timestamp, &header, &batch.stored)?;
         if log.table.is_some() {
-            let rows = backlog::rows_of(&batch.batch(), first_offset, timestamp);
+            let Body::Plain(records) = batch.body() else {
+                unreachable!("`new_batches` refuses a packed batch for a table")
+            };
+            let rows = backlog::rows_of(&records, first_offset, timestamp);
             // The first batch may begin with trimmed records, whose rows are copied separately.
             let rows = rows.into_iter().filter(|row| row.offset >= before);
             Changes::of(session, log.incarnation, rows)?.write(session, log, timestamp)?;

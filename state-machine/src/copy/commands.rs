@@ -7,6 +7,7 @@ use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
     attributes::Versioned,
+    batch::Body,
     codec::{
         Input, Malformed, Output, list, put_option, put_read_level, put_sized, put_text,
         put_varint, sized,
@@ -119,14 +120,11 @@ impl CopiedBatch {
             writer_epoch,
             producer,
             counting: producer_epoch.map(|epoch| Counting { epoch, may_resume: false }),
-            count: batch.count,
-            crc32c: batch.crc32c,
-            fields: batch.fields,
-            ..PartHeader::default()
+            ..PartHeader::of(batch)
         };
-        let mut stored = Vec::with_capacity(header.encoded_len() + batch.bytes.len());
+        let mut stored = Vec::with_capacity(header.encoded_len() + batch.body.stored_len());
         header.put(&mut stored);
-        stored.extend_from_slice(&batch.bytes);
+        stored.extend_from_slice(batch.body.stored());
         Self { first_offset, timestamp, header, stored: stored.into() }
     }
 
@@ -135,15 +133,24 @@ impl CopiedBatch {
         self.header.level()
     }
 
-    /// Bytes of the serialized batch.
-    pub(crate) fn bytes(&self) -> u64 {
-        (self.stored.len() - self.header.encoded_len()) as u64
+    fn stored_len(&self) -> usize {
+        self.stored.len() - self.header.encoded_len()
     }
 
-    /// The serialized batch.
+    /// The plain size of the batch.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.header.plain_len(self.stored_len()) as u64
+    }
+
+    /// How far its sent size is below its plain size.
+    pub(crate) fn saved_bytes(&self) -> u64 {
+        self.header.saved_bytes(self.stored_len())
+    }
+
+    /// Its records.
     #[must_use]
-    pub fn batch(&self) -> Bytes {
-        self.stored.slice(self.header.encoded_len()..)
+    pub fn body(&self) -> Body {
+        self.header.body(self.stored.slice(self.header.encoded_len()..))
     }
 
     /// One past its last record.
@@ -155,7 +162,7 @@ impl CopiedBatch {
         let (first_offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
         let stored = sized(input)?;
         let (header, at) = PartHeader::parse(stored)?;
-        if at == stored.len() || crc32c::crc32c(&stored[at..]) != header.crc32c {
+        if at == stored.len() || crc32c::crc32c(&stored[at..]) != header.stored_crc32c() {
             return Err(Malformed("a batch does not have its checksum"));
         }
         Ok(Self { first_offset, timestamp, header, stored: entry.slice_ref(stored) })

@@ -128,7 +128,7 @@ pub(crate) fn held<V: View>(
         let allowed = limits.first_kept(log, (now, &session.group.gains), &batch)?;
         // Limits always spare the newest batch, which alone may exceed them.
         if own.is_some() && allowed < log.next_offset {
-            let bytes = log.total_bytes.saturating_sub(batch(allowed)?.bytes_before);
+            let bytes = log.counted_bytes_from(&batch(allowed)?);
             if limits.max_bytes.is_some_and(|max| bytes > max)
                 || limits.max_records.is_some_and(|max| log.next_offset.0 - allowed.0 > max)
             {

@@ -24,7 +24,7 @@ pub use self::{
     view::{Commands, EntryError, EntryView},
 };
 pub use crate::{
-    append::header::{MAX_PART_HEADER_BYTES, PartHeader},
+    append::header::{MAX_PART_HEADER_BYTES, PackedHeader, PartHeader},
     command::{CommandView, PartView},
 };
 

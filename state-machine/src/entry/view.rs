@@ -8,6 +8,7 @@ use crate::{
     codec::{Input, Malformed},
     command::{APPEND, CommandView, RETAIN, inner},
     split::commands::DIVIDE,
+    store::{MIN_LOGGED_BYTES, MIN_LOGGED_PACKED_BYTES},
     types::{Term, TimestampMs},
 };
 
@@ -93,10 +94,27 @@ impl EntryView {
         self.contents().any(|content| inner(content).first() == Some(&DIVIDE))
     }
 
-    /// Bytes of its largest command.
+    /// Whether its batches are worth leaving in the Raft log: it has a large command, or as many
+    /// bytes in packed batches.
     #[must_use]
-    pub fn largest_command(&self) -> usize {
-        self.contents().map(<[u8]>::len).max().unwrap_or(0)
+    pub fn is_bulk(&self) -> bool {
+        let mut packed_bytes = 0;
+        for content in self.contents().filter(|content| content.len() >= MIN_LOGGED_PACKED_BYTES) {
+            if content.len() >= MIN_LOGGED_BYTES {
+                return true;
+            }
+            // Apply refuses a command that can't be decoded, so that one stores nothing.
+            let Ok(command) = CommandView::decode(&self.bytes, content) else { continue };
+            command.to_command().visit_bodies(&mut |body| {
+                if body.as_plain().is_none() {
+                    packed_bytes += body.stored_len();
+                }
+            });
+            if packed_bytes >= MIN_LOGGED_BYTES {
+                return true;
+            }
+        }
+        false
     }
 
     /// The commands, in order.

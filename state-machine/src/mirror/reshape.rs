@@ -134,10 +134,10 @@ impl Cut {
     ) -> Result<(), ViewError> {
         assert!(log.mirroring.copy.is_some(), "only a copy is cut");
         let gone_from = self.last.map_or(Offset(0), |_| self.at);
-        log.total_bytes = match self.last {
-            Some(_) => session.batch(name, log, self.at)?.bytes_before.max(log.trimmed_bytes),
-            None => log.trimmed_bytes,
-        };
+        let first_gone = self.last.map(|_| session.batch(name, log, self.at)).transpose()?;
+        log.total_bytes = first_gone.map_or(0, |key| key.bytes_before).max(log.trimmed_bytes);
+        log.savings.total_bytes =
+            first_gone.map_or(0, |key| key.saved_before).max(log.savings.trimmed_bytes);
         session.remove_batches_from(log, gone_from);
         self.move_end(log);
         log.digest = digest::of_bytes(&[&log.digest.0[..], &self.at.0.to_le_bytes()].concat());
@@ -163,11 +163,14 @@ pub(super) fn prepend<V: View>(
         if batch.next_offset() == log.start_offset {
             // The count is too low only for batches that this site never had.
             log.trimmed_bytes = log.trimmed_bytes.saturating_sub(batch.bytes());
+            log.savings.trimmed_bytes =
+                log.savings.trimmed_bytes.saturating_sub(batch.saved_bytes());
             let key = BatchKey {
                 incarnation: log.incarnation,
                 last_offset: Offset(log.start_offset.0 - 1),
                 timestamp: batch.timestamp,
                 bytes_before: log.trimmed_bytes,
+                saved_before: log.savings.trimmed_bytes,
             };
             session.put_earlier_batch(log, key, &batch.stored);
             appended.push(Appended {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Reader;
 use crate::{
+    batch::Body,
     entry::PartHeader,
     keys::{self, BATCH, BatchKey},
     planted,
@@ -22,10 +23,12 @@ pub struct StoredBatch {
     /// Number of its records.
     pub count: u32,
     pub timestamp: TimestampMs,
-    /// The serialized `RecordBatch`, as the producer encoded it.
-    pub bytes: Bytes,
-    /// CRC32C of `bytes`, verified.
+    /// Its records as they are stored, verified against the checksum of that form.
+    pub body: Body,
+    /// CRC32C of the plain batch.
     pub crc32c: u32,
+    /// See [`crate::types::Batch::sent_bytes`].
+    pub sent_bytes: Option<u32>,
     /// The epoch it was appended with.
     pub writer_epoch: Option<WriterEpoch>,
     /// The producer and sequence it was appended with.
@@ -35,6 +38,53 @@ pub struct StoredBatch {
 }
 
 impl StoredBatch {
+    /// `bytes` are those after `header`.
+    pub(super) fn new(
+        first_offset: Offset,
+        timestamp: TimestampMs,
+        header: &PartHeader,
+        bytes: Bytes,
+    ) -> Self {
+        Self {
+            first_offset,
+            count: header.count,
+            timestamp,
+            body: header.body(bytes),
+            crc32c: header.crc32c,
+            sent_bytes: header.sent_bytes,
+            writer_epoch: header.writer_epoch,
+            producer: header.producer,
+            producer_epoch: header.counting.map(|counting| counting.epoch),
+        }
+    }
+
+    /// The serialized `RecordBatch`. A packed one is unpacked and verified.
+    ///
+    /// # Errors
+    /// It does not unpack to the batch that was appended.
+    pub fn plain(&self) -> Result<Bytes, ViewError> {
+        let packed = match &self.body {
+            Body::Plain(bytes) => return Ok(bytes.clone()),
+            Body::Packed(packed) => packed,
+        };
+        let damaged = |why: String| {
+            ViewError::corrupt(format!("the packed batch at offset {}", self.first_offset), why)
+        };
+        let plain = packed.unpack().map_err(|why| damaged(why.to_string()))?;
+        if crc32c::crc32c(&plain) != self.crc32c {
+            return Err(damaged("its records don't have their checksum".to_owned()));
+        }
+        Ok(plain)
+    }
+
+    /// The checksum that its stored bytes must have.
+    fn stored_crc32c(&self) -> u32 {
+        match &self.body {
+            Body::Plain(_) => self.crc32c,
+            Body::Packed(packed) => packed.crc32c,
+        }
+    }
+
     /// The batch that `write` stores, and its log; `None` if it stores none. Copies nothing: the
     /// bytes are those of the entry, and apply has verified their checksum.
     ///
@@ -49,17 +99,8 @@ impl StoredBatch {
         let key = BatchKey::parse(key).expect(OURS);
         let (header, at) = PartHeader::parse(value).expect(OURS);
         let next = key.last_offset.0.checked_add(1).expect(OURS);
-        let batch = Self {
-            first_offset: Offset(next.checked_sub(u64::from(header.count)).expect(OURS)),
-            count: header.count,
-            timestamp: key.timestamp,
-            bytes: value.slice(at..),
-            crc32c: header.crc32c,
-            writer_epoch: header.writer_epoch,
-            producer: header.producer,
-            producer_epoch: header.counting.map(|counting| counting.epoch),
-        };
-        Some((key.incarnation, batch))
+        let first_offset = Offset(next.checked_sub(u64::from(header.count)).expect(OURS));
+        Some((key.incarnation, Self::new(first_offset, key.timestamp, &header, value.slice(at..))))
     }
 
     /// One past the offset of its last record.
@@ -77,7 +118,8 @@ pub struct BatchChecksum {
     /// Number of its records.
     pub count: u32,
     pub timestamp: TimestampMs,
-    /// Of the stored bytes.
+    /// Of the stored bytes. For a packed batch it is the plain checksum, changed by any error in the
+    /// packed one. So replicas agree even if one has got the plain batch from an archive.
     pub computed_crc32c: u32,
     /// As stated by the producer.
     pub stored_crc32c: u32,
@@ -106,9 +148,11 @@ impl FoundBatches<'_> {
     pub fn read(self) -> Result<Vec<StoredBatch>, ViewError> {
         let incarnation = self.incarnation;
         let batches = self.unverified()?;
-        for StoredBatch { first_offset, bytes, crc32c: stored, .. } in &batches {
-            let actual = crc32c::crc32c(bytes);
-            if actual != *stored && !planted::is("no_checksum_check") {
+        for batch in &batches {
+            let first_offset = batch.first_offset;
+            let stored = batch.stored_crc32c();
+            let actual = crc32c::crc32c(batch.body.stored());
+            if actual != stored && !planted::is("no_checksum_check") {
                 return Err(ViewError::corrupt(
                     format!("the batch at offset {first_offset} of incarnation {incarnation}"),
                     format!("its CRC32C is {actual:#010x}, not {stored:#010x}"),
@@ -123,8 +167,13 @@ impl FoundBatches<'_> {
             let files = self.files.ok_or_else(|| {
                 ViewError::corrupt("a batch's row", "it points into a segment, and there are none")
             })?;
-            let unread = self.batches.iter_mut().filter(|batch| batch.bytes.is_empty());
-            unread.zip(files.read(&self.pointers)?).for_each(|(batch, bytes)| batch.bytes = bytes);
+            let unread = self.batches.iter_mut().filter(|batch| batch.body.stored_len() == 0);
+            for (batch, read) in unread.zip(files.read(&self.pointers)?) {
+                match &mut batch.body {
+                    Body::Plain(bytes) => *bytes = read,
+                    Body::Packed(packed) => packed.bytes = read,
+                }
+            }
         }
         Ok(self.batches)
     }
@@ -132,7 +181,7 @@ impl FoundBatches<'_> {
 
 impl<V: View> Reader<V> {
     /// The batches with the offsets from `from` (inclusive) to `to` (exclusive): as many as fit
-    /// into `max_bytes`, but at least one if there is any. The first and the last one may have
+    /// into `max_bytes` when plain, but at least one if there is any. The first and the last one may have
     /// records outside the range.
     ///
     /// # Errors
@@ -160,21 +209,14 @@ impl<V: View> Reader<V> {
     ) -> Result<FoundBatches<'_>, ViewError> {
         let (mut batches, mut pointers, mut bytes) = (Vec::new(), Vec::new(), 0);
         self.walk(incarnation, from, to, &mut |key, header, first_offset, pointer, inline| {
-            bytes += pointer.map_or(inline.len(), |pointer| pointer.length as usize);
+            let stored_len = pointer.map_or(inline.len(), |pointer| pointer.length as usize);
+            bytes += header.plain_len(stored_len);
             if !batches.is_empty() && bytes > max_bytes {
                 return ControlFlow::Break(());
             }
             pointers.extend(pointer);
-            batches.push(StoredBatch {
-                first_offset,
-                count: header.count,
-                timestamp: key.timestamp,
-                bytes: Bytes::copy_from_slice(inline),
-                crc32c: header.crc32c,
-                writer_epoch: header.writer_epoch,
-                producer: header.producer,
-                producer_epoch: header.counting.map(|counting| counting.epoch),
-            });
+            let inline = Bytes::copy_from_slice(inline);
+            batches.push(StoredBatch::new(first_offset, key.timestamp, &header, inline));
             ControlFlow::Continue(())
         })?;
         Ok(FoundBatches { incarnation, batches, pointers, files: self.view.segment_files() })
@@ -196,7 +238,9 @@ impl<V: View> Reader<V> {
             first_offset: batch.first_offset,
             count: batch.count,
             timestamp: batch.timestamp,
-            computed_crc32c: crc32c::crc32c(&batch.bytes),
+            computed_crc32c: batch.crc32c
+                ^ batch.stored_crc32c()
+                ^ crc32c::crc32c(batch.body.stored()),
             stored_crc32c: batch.crc32c,
         };
         Ok(batches.iter().map(checksum).collect())

@@ -45,7 +45,7 @@ impl<V: View> Reader<V> {
         };
         let to = due.end.min(Offset(due.start.0.saturating_add(BACKLOG_RECORDS)));
         for batch in self.batches(incarnation, due.start, to, max_bytes)? {
-            let rows = backlog::rows_of(&batch.bytes, batch.first_offset, batch.timestamp);
+            let rows = backlog::rows_of(&batch.plain()?, batch.first_offset, batch.timestamp);
             step.rows.extend(rows.into_iter().filter(|row| row.deleted || !only_deletions));
             step.offsets = due.start..batch.next_offset();
         }

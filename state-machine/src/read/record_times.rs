@@ -66,7 +66,8 @@ impl<V: View> Reader<V> {
             };
             let batches = read(from, to)?;
             for stored in &batches {
-                for (record, offset) in batch::records(&stored.bytes).zip(stored.first_offset.0..) {
+                let plain = stored.plain()?;
+                for (record, offset) in batch::records(&plain).zip(stored.first_offset.0..) {
                     let own = record.map_err(|why| damaged(why.to_string()))?.timestamp_ms;
                     if offset >= from.0 && own.unwrap_or(signed(stored.timestamp)) >= time_ms {
                         return Ok(Some(Offset(offset)));

@@ -7,7 +7,7 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use bytes::Bytes;
 
-use super::{LogRange, Reader, StoredRow};
+use super::{LogRange, Reader, StoredRow, Sums};
 use crate::{
     entry::PartHeader,
     keys::{self, BATCH, Key},
@@ -32,7 +32,7 @@ impl<V: View> Reader<V> {
             self.batch_rows(&record, 0)?[0].batch_key()
         };
         let mut next = range.offsets.start;
-        let mut bytes_before = self.bytes_before(range.log, next)?;
+        let mut sums = self.sums_before(range.log, next)?;
         let mut time = match next > log.start_offset {
             true => key_at(Offset(next.0 - 1))?.timestamp,
             false => TimestampMs(0),
@@ -46,21 +46,23 @@ impl<V: View> Reader<V> {
             let first = Offset(after.0.checked_sub(header.count.into()).ok_or_else(unfit)?);
             let follows = key.incarnation == range.log
                 && first.max(log.start_offset) == next
-                && key.bytes_before == bytes_before
+                && Sums::before(&key) == sums
                 && key.timestamp >= time;
             if !follows {
                 return Err(unfit());
             }
-            is_explained |= crc32c::crc32c(&row.value[at..]) != header.crc32c;
+            is_explained |= crc32c::crc32c(&row.value[at..]) != header.stored_crc32c();
             next = after;
-            bytes_before += (row.value.len() - at) as u64;
+            sums = row.sums_after()?;
             time = key.timestamp;
         }
         let fits_the_rest = if next < log.next_offset {
             let key = key_at(next)?;
-            key.bytes_before == bytes_before && key.timestamp >= time
+            Sums::before(&key) == sums && key.timestamp >= time
         } else {
-            next == log.next_offset && bytes_before == log.total_bytes && time <= self.log_time()
+            let totals =
+                Sums { plain_bytes: log.total_bytes, saved_bytes: log.savings.total_bytes };
+            next == log.next_offset && sums == totals && time <= self.log_time()
         };
         let is_complete = next >= range.offsets.end;
         if is_explained && is_complete && fits_the_rest { Ok(rows) } else { Err(unfit()) }

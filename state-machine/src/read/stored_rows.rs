@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{LogRange, Reader, StoredBatch};
 use crate::{
     codec::Input,
-    entry::PartHeader,
+    entry::{PackedHeader, PartHeader},
     keys::{self, BATCH, BatchKey, Key, NAME},
     planted,
     producers::Counting,
@@ -23,6 +23,19 @@ use crate::{
 /// Visiting a row takes about as long as reading this many bytes.
 const ROW_WEIGHT: usize = 256;
 
+/// The sums over all earlier batches that the key of a batch has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sums {
+    pub(super) plain_bytes: u64,
+    pub(super) saved_bytes: u64,
+}
+
+impl Sums {
+    pub(super) fn before(key: &BatchKey) -> Self {
+        Self { plain_bytes: key.bytes_before, saved_bytes: key.saved_before }
+    }
+}
+
 /// A row of a state. The row of a batch has its bytes, and never a pointer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredRow {
@@ -33,12 +46,13 @@ pub struct StoredRow {
 impl StoredRow {
     /// The row for a batch from an archive. Its header lacks the fields that only apply reads.
     #[must_use]
-    pub fn of_batch(log: Incarnation, bytes_before: u64, batch: &StoredBatch) -> Self {
+    pub fn of_batch(log: Incarnation, before: Sums, batch: &StoredBatch) -> Self {
         let key = BatchKey {
             incarnation: log,
             last_offset: Offset(batch.next_offset().0.saturating_sub(1)),
             timestamp: batch.timestamp,
-            bytes_before,
+            bytes_before: before.plain_bytes,
+            saved_before: before.saved_bytes,
         };
         let header = PartHeader {
             writer_epoch: batch.writer_epoch,
@@ -46,11 +60,13 @@ impl StoredRow {
             counting: batch.producer_epoch.map(|epoch| Counting { epoch, may_resume: false }),
             count: batch.count,
             crc32c: batch.crc32c,
+            packed: PackedHeader::of(&batch.body),
+            sent_bytes: batch.sent_bytes,
             ..PartHeader::default()
         };
         let mut value = Vec::new();
         header.put(&mut value);
-        value.extend_from_slice(&batch.bytes);
+        value.extend_from_slice(batch.body.stored());
         Self { key: key.key(), value: value.into() }
     }
 
@@ -94,18 +110,21 @@ impl StoredRow {
             .filter(|first| key.incarnation == log && (*first..=key.last_offset).contains(&offset))
             .ok_or_else(|| damaged("it is missing"))?;
         let bytes = self.value.slice(at..);
-        if crc32c::crc32c(&bytes) != header.crc32c && !planted::is("no_checksum_check") {
+        if crc32c::crc32c(&bytes) != header.stored_crc32c() && !planted::is("no_checksum_check") {
             return Err(damaged("it does not have its checksum"));
         }
-        Ok(StoredBatch {
-            first_offset,
-            count: header.count,
-            timestamp: key.timestamp,
-            bytes,
-            crc32c: header.crc32c,
-            writer_epoch: header.writer_epoch,
-            producer: header.producer,
-            producer_epoch: header.counting.map(|counting| counting.epoch),
+        Ok(StoredBatch::new(first_offset, key.timestamp, &header, bytes))
+    }
+
+    /// The sums in the key of the next batch.
+    pub(super) fn sums_after(&self) -> Result<Sums, ViewError> {
+        let key = self.batch_key()?;
+        let (header, at) =
+            PartHeader::parse(&self.value).map_err(ViewError::damaged("a batch's row"))?;
+        let stored_len = self.value.len() - at;
+        Ok(Sums {
+            plain_bytes: key.bytes_before.saturating_add(header.plain_len(stored_len) as u64),
+            saved_bytes: key.saved_before.saturating_add(header.saved_bytes(stored_len)),
         })
     }
 }
@@ -253,23 +272,36 @@ impl<V: View> Reader<V> {
             Err(error) if !error.is_damage() => return Err(error),
             Ok(None) | Err(_) => return Ok(false),
         };
-        let is_later = own.last_offset > key.last_offset
-            && own.bytes_before >= key.bytes_before.saturating_add(batch.bytes.len() as u64);
+        let is_later =
+            own.last_offset > key.last_offset && own.bytes_before >= row.sums_after()?.plain_bytes;
         Ok(own != key && !is_later)
     }
 
-    /// [`BatchKey::bytes_before`] of the batch that begins at `first`, without reading that batch.
-    pub fn bytes_before(&self, log: Incarnation, first: Offset) -> Result<u64, ViewError> {
+    /// The sums in the key of `batch`, if this state has that key and can read it.
+    pub fn stored_sums(&self, log: Incarnation, batch: &StoredBatch) -> Option<Sums> {
+        let from = keys::batches_from(log, batch.first_offset);
+        let to = keys::batches_from(log, batch.next_offset());
+        let key = BatchKey::parse(&self.view.first_key(&from, &to).ok()??).ok()?;
+        let is_same =
+            key.last_offset.0 + 1 == batch.next_offset().0 && key.timestamp == batch.timestamp;
+        is_same.then(|| Sums::before(&key))
+    }
+
+    /// The sums for the batch that begins at `first`, without reading that batch or its key.
+    pub fn sums_before(&self, log: Incarnation, first: Offset) -> Result<Sums, ViewError> {
         let meta = self.stored_log(log)?;
         let meta = meta.ok_or_else(|| damaged_batch(log, first, "its log is missing"))?;
         if first <= meta.start_offset {
-            return Ok(meta.trimmed_bytes);
+            return Ok(Sums {
+                plain_bytes: meta.trimmed_bytes,
+                saved_bytes: meta.savings.trimmed_bytes,
+            });
         }
         let previous = Offset(first.0 - 1);
         let row = &self.batch_rows(&LogRange { log, offsets: previous..first }, 0)?[0];
         if row.next_offset()? != first {
             return Err(damaged_batch(log, first, "it begins within another batch"));
         }
-        Ok(row.batch_key()?.bytes_before + row.batch(log, previous)?.bytes.len() as u64)
+        row.sums_after()
     }
 }

@@ -6,6 +6,7 @@
 pub mod ages;
 pub(crate) mod apply;
 pub(crate) mod commands;
+pub mod savings;
 
 use self::ages::Gains;
 use crate::{
@@ -31,7 +32,7 @@ pub enum OnFull {
 pub struct Retention {
     /// Older records expire.
     pub max_age_ms: Option<u64>,
-    /// Bytes of the stored batches. The newest batch stays, whatever its size.
+    /// Plain bytes of the batches, less the [`savings`] in a topic. The newest batch stays, whatever its size.
     pub max_bytes: Option<u64>,
     /// Number of records. The newest batch stays, whatever its size.
     pub max_records: Option<u64>,
@@ -93,14 +94,14 @@ impl Retention {
             })
         };
         over("records", log.records(), records, self.max_records)
-            .or(over("bytes", log.stored_bytes(), bytes, self.max_bytes))
+            .or(over("bytes", log.counted_bytes(), bytes, self.max_bytes))
             .filter(|_| self.on_full == OnFull::RefuseAppends)
     }
 
     /// Whether the log exceeds a limit, so that its oldest records have to be trimmed.
     fn is_exceeded(&self, log: &LogMeta) -> bool {
         self.on_full == OnFull::TrimOldest
-            && (self.max_bytes.is_some_and(|max| log.stored_bytes() > max)
+            && (self.max_bytes.is_some_and(|max| log.counted_bytes() > max)
                 || self.max_records.is_some_and(|max| log.records() > max))
     }
 
@@ -135,7 +136,7 @@ impl Retention {
         first: Offset,
         batch: &BatchKey,
     ) -> bool {
-        let bytes = log.total_bytes.saturating_sub(batch.bytes_before);
+        let bytes = log.counted_bytes_from(batch);
         let too_much = self.max_bytes.is_some_and(|max| bytes > max)
             || self.max_records.is_some_and(|max| log.next_offset.0.saturating_sub(first.0) > max);
         self.max_age_ms.is_some_and(|age| gains.reaches(batch.timestamp, age) <= now)
@@ -233,6 +234,7 @@ mod tests {
                 last_offset: Offset(log.next_offset.0 - 1),
                 timestamp: log.last_timestamp,
                 bytes_before: log.total_bytes,
+                saved_before: 0,
             });
             log.total_bytes += bytes;
         }

@@ -46,7 +46,7 @@ use crate::{
     keys,
     outcome::Outcome,
     read::Reader,
-    store::{Logged, MIN_LOGGED_BYTES, SegmentFiles},
+    store::{Logged, Pointer, SegmentFiles},
     types::{Incarnation, LogPoint},
     view::{View, ViewError, Write, Writes},
 };
@@ -271,7 +271,7 @@ impl Store {
         for write in shortened.0.iter().chain(&writes.0) {
             spans.follow(write);
             match write {
-                Write::Put(key, value) if !logged.is_empty() && value.len() >= MIN_LOGGED_BYTES => {
+                Write::Put(key, value) if !logged.is_empty() && Pointer::is_worthwhile(value) => {
                     let rows = spans.point(&mut self.segments.lock(), logged, (key, value));
                     match rows {
                         Some(rows) => rows.into_iter().for_each(|(key, row)| batch.put(key, row)),
@@ -445,7 +445,7 @@ fn batch_bytes(writes: &Writes, has_pointers: bool) -> usize {
     /// A pointer and its span, with their keys.
     const POINTER: usize = 192;
     let bytes = |write: &Write| match write {
-        Write::Put(_, value) if has_pointers && value.len() >= MIN_LOGGED_BYTES => POINTER,
+        Write::Put(_, value) if has_pointers && Pointer::is_worthwhile(value) => POINTER,
         Write::Put(key, value) => key.len() + value.len(),
         Write::Delete(key) => key.len(),
         Write::DeleteRange(from, to) => from.len() + to.len(),

@@ -150,6 +150,7 @@ mod tests {
             last_offset: Offset(n),
             timestamp: TimestampMs(0),
             bytes_before: n * WORTH_BYTES / 4,
+            saved_before: 0,
         };
         let mut ranges = Ranges::default();
         (0..4).for_each(|n| ranges.add_batch(batch(n)));

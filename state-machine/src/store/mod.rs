@@ -7,7 +7,9 @@ pub(crate) mod segment_files;
 
 pub use self::{
     error::StoreError,
-    pointer::{LogSegment, Logged, MIN_LOGGED_BYTES, Pointer, SEGMENT_SUFFIX},
+    pointer::{
+        LogSegment, Logged, MIN_LOGGED_BYTES, MIN_LOGGED_PACKED_BYTES, Pointer, SEGMENT_SUFFIX,
+    },
     segment_files::{SegmentFiles, segment_named},
 };
 #[cfg(not(feature = "rocksdb"))]

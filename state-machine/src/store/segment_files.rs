@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::{Pointer, SEGMENT_SUFFIX};
 use crate::view::ViewError;
 
-/// Batches that are at most this far apart are read together.
+/// Batches that are at most this far apart are read together, unless the gap is larger than the batch.
 const GAP: u64 = 16 << 10;
 
 /// The segments of a store. None is removed while a view that may point into it holds this.
@@ -34,14 +34,10 @@ pub fn segment_named(file: &str) -> Option<u64> {
 impl SegmentFiles {
     /// The bytes at each pointer, with one read for neighbours. The caller verifies their checksums.
     pub(crate) fn read(&self, pointers: &[Pointer]) -> Result<Vec<Bytes>, ViewError> {
-        let adjacent = |a: &Pointer, b: &Pointer| {
-            a.segment == b.segment && (a.end()..=a.end() + GAP).contains(&b.at.into())
-        };
         let mut batches = Vec::with_capacity(pointers.len());
-        for run in pointers.chunk_by(adjacent) {
-            let (first, last) = (run[0], run[run.len() - 1]);
-            let path = path_in(&self.dir, first.segment);
-            let bytes = read_range(&path, first.at.into(), last.end()).map_err(|error| {
+        for together in pointers.chunk_by(|a, b| a.segment == b.segment) {
+            let path = path_in(&self.dir, together[0].segment);
+            read_segment(&path, together, &mut batches).map_err(|error| {
                 let what = path.display().to_string();
                 match error.kind() {
                     io::ErrorKind::NotFound => ViewError::corrupt(what, "the file is missing"),
@@ -49,18 +45,32 @@ impl SegmentFiles {
                     _ => ViewError::Storage(format!("{what}: {error}")),
                 }
             })?;
-            batches.extend(run.iter().map(|pointer| {
-                let from = (pointer.at - first.at) as usize;
-                bytes.slice(from..from + pointer.length as usize)
-            }));
         }
         Ok(batches)
     }
 }
 
+/// Adds the bytes at `pointers`, which all lead into the file at `path`.
+fn read_segment(path: &Path, pointers: &[Pointer], batches: &mut Vec<Bytes>) -> io::Result<()> {
+    let adjacent = |a: &Pointer, b: &Pointer| {
+        let gap = GAP.min(b.length.into());
+        (a.end()..=a.end() + gap).contains(&b.at.into())
+    };
+    let file = File::open(path)?;
+    for run in pointers.chunk_by(adjacent) {
+        let first = run[0];
+        let bytes = read_range(&file, first.at.into(), run[run.len() - 1].end())?;
+        batches.extend(run.iter().map(|pointer| {
+            let from = (pointer.at - first.at) as usize;
+            bytes.slice(from..from + pointer.length as usize)
+        }));
+    }
+    Ok(())
+}
+
 /// The kernel reads ahead of a reader that continues where the page cache ends.
-fn read_range(path: &Path, from: u64, to: u64) -> io::Result<Bytes> {
-    let (mut file, mut buffer) = (File::open(path)?, Vec::with_capacity((to - from) as usize));
+fn read_range(mut file: &File, from: u64, to: u64) -> io::Result<Bytes> {
+    let mut buffer = Vec::with_capacity((to - from) as usize);
     file.seek(SeekFrom::Start(from))?;
     // Unlike `read_exact`, this needs no buffer that was filled with zeros first.
     if (file.take(to - from).read_to_end(&mut buffer)? as u64) < to - from {

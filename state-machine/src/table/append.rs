@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Row, Table, compaction, store};
 use crate::{
     apply::Session,
-    batch,
+    batch::{self, Body},
     codec::{Input, Malformed, Output, list, owned, put_option, put_sized, put_varint, sized},
     command::PartView,
     level::FormatLevel,
@@ -164,7 +164,10 @@ pub(crate) fn only_removes_rows<V: View>(
 ) -> Result<bool, ViewError> {
     /// What each removed row allows for headers, and for deletions of keys that have no row.
     const SLACK_BYTES: u64 = 4096;
-    let batch = part.batch();
+    let Body::Plain(batch) = part.body() else {
+        // `check` asks for the plain batch.
+        return Ok(log.table.is_some());
+    };
     let Some(table) =
         log.table.as_ref().filter(|table| table.compacts() && batch::only_deletes(&batch))
     else {
@@ -184,6 +187,9 @@ pub(crate) fn check<V: View>(
     part: &PartView<'_>,
 ) -> Result<Result<Changes, Refused>, ViewError> {
     let name = || owned(part.log);
+    if log.table.is_some() && part.header.packed.is_some() {
+        return Ok(Err(Refused::PackedForTable(name())));
+    }
     if let Some((table, conditions)) = log.table.as_ref().zip(part.keys.as_ref())
         && (!conditions.is_empty() || !table.compacts())
         && let Some(refused) = table.refuses_keys(part.log)
@@ -213,7 +219,8 @@ pub(crate) fn check<V: View>(
             return Ok(Err(Refused::KeyMismatch { log: name(), key, expected, actual }));
         }
     }
-    let changes = match last_records(&part.batch(), (log.next_offset, part.header.count)) {
+    let Body::Plain(batch) = part.body() else { unreachable!("a packed batch was refused above") };
+    let changes = match last_records(&batch, (log.next_offset, part.header.count)) {
         Ok(rows) => Changes::of(session, log.incarnation, rows.into_values())?,
         Err(BadRecord { record, key_bytes }) => {
             return Ok(Err(Refused::BadKey { log: name(), record, key_bytes }));

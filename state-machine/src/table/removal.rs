@@ -120,15 +120,8 @@ impl Removal {
             let mut stored = Vec::with_capacity(header.encoded_len() + batch.len());
             header.put(&mut stored);
             stored.extend_from_slice(&batch);
-            let stored = (&Bytes::from(stored), header.fields);
-            let key = append::store_batch(
-                session,
-                log,
-                next_offset,
-                timestamp,
-                stored,
-                batch.len() as u64,
-            );
+            let stored = Bytes::from(stored);
+            let key = append::store_batch(session, log, next_offset, timestamp, &header, &stored)?;
             let deletions = batch::records(&batch).zip(first_offset.0..).map(|(record, offset)| {
                 let record = batch.slice_ref(record.expect("it was just encoded").bytes());
                 Row::new(Offset(offset), timestamp, record).expect("it has the key of a row")

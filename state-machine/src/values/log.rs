@@ -8,7 +8,7 @@ use crate::{
     mirror::{Following, Mirroring},
     outcome::LogDescription,
     record_times::RecordTimes,
-    retention::{Retained, Retention},
+    retention::{Retained, Retention, savings::Savings},
     table::Table,
     types::{Digest, Incarnation, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
 };
@@ -47,6 +47,9 @@ const FORMAT_ATTRIBUTES: u8 = 11;
 /// Its lineage and how it follows a source, followed by a row of one of the other formats.
 const FORMAT_LINEAGE: u8 = 13;
 
+/// Its [`Savings`], followed by a row of one of the other formats.
+const FORMAT_SAVINGS: u8 = 14;
+
 /// Additions of a log.
 mod addition {
     pub const READ_LEVEL: u8 = 1;
@@ -69,9 +72,9 @@ pub struct LogMeta {
     pub created: TimestampMs,
     /// Timestamp of the newest batch, 0 before the first.
     pub last_timestamp: TimestampMs,
-    /// Bytes of all batches ever appended.
+    /// Plain bytes of all batches ever appended.
     pub total_bytes: u64,
-    /// Bytes of the batches that are entirely below the start offset.
+    /// Plain bytes of the batches that are entirely below the start offset.
     pub trimmed_bytes: u64,
     /// Number of producers that it remembers.
     pub producers: u64,
@@ -99,6 +102,7 @@ pub struct LogMeta {
     pub attributes_version: u64,
     pub lineage: Lineage,
     pub following: Following,
+    pub savings: Savings,
 }
 
 impl LogMeta {
@@ -126,6 +130,7 @@ impl LogMeta {
             attributes_version: 0,
             lineage: Lineage::default(),
             following: Following::default(),
+            savings: Savings::default(),
         }
     }
 
@@ -135,7 +140,7 @@ impl LogMeta {
         self.mirroring.shown.unwrap_or(self.incarnation)
     }
 
-    /// Bytes of the batches that are not entirely trimmed.
+    /// Plain bytes of the batches that are not entirely trimmed.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
         self.total_bytes - self.trimmed_bytes
@@ -159,6 +164,10 @@ impl LogMeta {
 
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        if self.savings != Savings::default() {
+            out.push(FORMAT_SAVINGS);
+            self.savings.encode_to(out);
+        }
         if !self.lineage.is_empty() || self.following != Following::default() {
             out.push(FORMAT_LINEAGE);
             self.lineage.encode(out);
@@ -241,6 +250,11 @@ impl LogMeta {
     /// [`Malformed`] if it is damaged or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
+        let mut savings = Savings::default();
+        if input.0.first() == Some(&FORMAT_SAVINGS) {
+            input.version(FORMAT_SAVINGS)?;
+            savings = Savings::read(&mut input)?;
+        }
         let mut lineage = Lineage::default();
         let mut following = Following::default();
         if input.0.first() == Some(&FORMAT_LINEAGE) {
@@ -311,6 +325,7 @@ impl LogMeta {
             attributes_version,
             lineage,
             following,
+            savings,
         };
         let additions = match format {
             FORMAT => 0,
@@ -363,6 +378,7 @@ impl LogMeta {
             created: self.created,
             last_timestamp: self.last_timestamp,
             stored_bytes: self.stored_bytes(),
+            sent_bytes: self.savings.in_topic.then(|| self.counted_bytes()),
             producers: self.producers,
             read_level: self.read_level,
             retention: self.retained.map(|retained| retained.retention),

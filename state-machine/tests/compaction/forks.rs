@@ -96,7 +96,7 @@ fn difference(old: &Site, new: &Site, fork: Offset) -> LogUpdate {
     update.continues = Some(old.log().shown());
     update.reshape.cut_at = Some(fork);
     for stored in batches(new, fork.min(old.log().start_offset)).into_iter().rev() {
-        let batch = Batch::validate(stored.bytes, None).unwrap();
+        let batch = Batch::validate(stored.plain().unwrap(), None).unwrap();
         let copied =
             CopiedBatch::new(stored.first_offset, stored.timestamp, None, None, None, &batch);
         update.reshape.earlier.push(copied);

@@ -243,6 +243,11 @@ fn stored() -> Vec<Vec<u8>> {
         attributes_version: 300,
         lineage: Default::default(),
         following: Default::default(),
+        savings: quorate_state_machine::retention::savings::Savings {
+            total_bytes: 3000,
+            trimmed_bytes: 30,
+            in_topic: true,
+        },
     };
     let mut rows = vec![
         group.encode(),

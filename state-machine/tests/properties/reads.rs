@@ -82,7 +82,7 @@ fn naive_read(log: &Log, from: u64, to: u64, max_bytes: usize) -> Vec<StoredBatc
     let mut batches = Vec::new();
     for number in numbers {
         let stored = &log.batches[number];
-        bytes += stored.batch.bytes.len();
+        bytes += stored.batch.body.plain_len();
         if !batches.is_empty() && bytes > max_bytes {
             break;
         }
@@ -90,7 +90,8 @@ fn naive_read(log: &Log, from: u64, to: u64, max_bytes: usize) -> Vec<StoredBatc
             first_offset: Offset(stored.first),
             count: stored.batch.count,
             timestamp: TimestampMs(stored.timestamp),
-            bytes: stored.batch.bytes.clone(),
+            body: stored.batch.body.clone(),
+            sent_bytes: stored.batch.sent_bytes,
             crc32c: stored.batch.crc32c,
             writer_epoch: stored.epoch,
             producer: stored.producer,

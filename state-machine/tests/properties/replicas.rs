@@ -4,6 +4,7 @@
 use proptest::{prelude::*, sample::Index};
 use quorate_state_machine::{
     apply::ApplyItem,
+    batch::Body,
     command::{
         Acknowledge, ClaimRecords, Command, CreateLog, DeleteCursor, DeleteLog, EndProducer, Fence,
         RaiseLevel, Release, Retain, SetCursor, SetReadLevel, SetRetention, TrimLog,
@@ -151,10 +152,10 @@ fn changed(command: &Command, choice: usize) -> Command {
                 6 => {
                     // The last byte of a batch belongs to a record's value, so the batch is still
                     // valid.
-                    let mut bytes = part.batch.bytes.to_vec();
+                    let mut bytes = part.batch.body.as_plain().unwrap().to_vec();
                     *bytes.last_mut().expect("not empty") ^= 1;
                     part.batch.crc32c = crc32c::crc32c(&bytes);
-                    part.batch.bytes = bytes.into();
+                    part.batch.body = Body::Plain(bytes.into());
                 }
                 _ if several => drop(parts.remove(at)),
                 _ => part.batch.count += 1,

@@ -165,7 +165,7 @@ proptest! {
                 }
                 Step::Append(records) => {
                     let (batch, count) = (batch(*records), *records as u64);
-                    let bytes = batch.bytes.len() as u64;
+                    let bytes = batch.body.plain_len() as u64;
                     let refused = plain.retention.is_some_and(|retention| {
                         retention.on_full == OnFull::RefuseAppends
                             && (retention.max_bytes.is_some_and(|max| plain.bytes() + bytes > max)

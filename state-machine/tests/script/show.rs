@@ -151,7 +151,7 @@ fn producer(id: ProducerId) -> String {
 }
 
 fn stored(stored: &StoredBatch) -> String {
-    let values: Vec<_> = batch::records(&stored.bytes)
+    let values: Vec<_> = batch::records(&stored.plain().expect("intact"))
         .map(|record| String::from_utf8_lossy(record.expect("checked").value).into_owned())
         .collect();
     let epoch = stored.writer_epoch.map_or(String::new(), |e| format!(" epoch {e}"));

@@ -75,6 +75,9 @@ pub(super) fn text(log: &LogInfo) -> String {
         ("created", units::timestamp(log.created_ms)),
         ("last append", units::timestamp(log.last_timestamp_ms)),
     ];
+    let sent = log.sent_bytes.map(|sent| {
+        ("size as sent", format!("{}; retention counts this size", units::bytes(sent)))
+    });
     let archive = log.archive_reads.then(|| ("archive reads", "on".to_owned()));
     let copy = copying(log)
         .map(|label| ("copying", format!("{label:?}; read-only until the copy is finished")));
@@ -89,7 +92,7 @@ pub(super) fn text(log: &LogInfo) -> String {
             ),
         )
     });
-    let unusual = [archive, copy, link, partial].into_iter().flatten().chain(lineage);
+    let unusual = [sent, archive, copy, link, partial].into_iter().flatten().chain(lineage);
     let attributes = attributes_of(log).0.into_iter().map(|(name, value)| {
         ("attribute", format!("{}={}", escaped(name.as_bytes()), escaped(value.as_bytes())))
     });

@@ -111,6 +111,10 @@ pub(super) fn description(described: &Description, color: bool) -> String {
         ("records", units::grouped(summary.records)),
         ("size", units::bytes(summary.bytes)),
     ];
+    if let Some(sent) = summary.sent_bytes {
+        facts
+            .push(("as sent", format!("{}; retention.bytes counts this size", units::bytes(sent))));
+    }
     facts.extend(
         settings(&described.topic.settings_in_effect()).into_iter().map(|line| ("setting", line)),
     );

@@ -67,7 +67,8 @@ pub fn misplaced(replica: &Group, output: &str) -> Option<(String, u64)> {
     let batches = view.batches(log.incarnation, log.start_offset, log.next_offset, usize::MAX);
     let batches = batches.unwrap_or_default();
     let decoded = batches.iter().flat_map(|batch| {
-        let decoded: RecordBatch = prost::Message::decode(batch.bytes.clone()).unwrap_or_default();
+        let decoded: RecordBatch =
+            prost::Message::decode(batch.plain().unwrap_or_default()).unwrap_or_default();
         decoded.records
     });
     let values = decoded.map(|record| String::from_utf8_lossy(&record.value).into_owned());

@@ -40,9 +40,10 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
     let kind = match refused {
         // Without a stamp: this group knows nothing about the log, and the child decides.
         Refused::Moved(_) => return ApiError::was_split(group),
-        Refused::SplitOutOfTurn | Refused::PlacementChanged | Refused::RowsNotReady(_) => {
-            ErrorKind::Unavailable
-        }
+        Refused::SplitOutOfTurn
+        | Refused::PlacementChanged
+        | Refused::RowsNotReady(_)
+        | Refused::PackedForTable(_) => ErrorKind::Unavailable,
         Refused::LogNotFound(_) => ErrorKind::LogNotFound,
         Refused::LogExists(_) => ErrorKind::LogExists,
         Refused::LogRecreated { .. } => ErrorKind::LogRecreated,

@@ -50,7 +50,7 @@ impl Locator {
         for item in items {
             let Some(payload) = &item.payload else { continue };
             let is_large = payload.len() >= MIN_LOGGED_BYTES
-                && EntryView::parse(payload).is_ok_and(|e| e.largest_command() >= MIN_LOGGED_BYTES);
+                && EntryView::parse(payload).is_ok_and(|entry| entry.is_bulk());
             if !is_large {
                 continue;
             }

@@ -21,6 +21,9 @@ pub struct LogView<'a> {
     created_ms: u64,
     last_timestamp_ms: u64,
     stored_bytes: u64,
+    /// The compressed size that retention limits instead, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sent_bytes: Option<u64>,
     producers: u64,
     /// As on the command line; null if the log has no level of its own.
     read_level: Option<String>,
@@ -104,6 +107,7 @@ impl<'a> LogView<'a> {
             created_ms: log.created_ms,
             last_timestamp_ms: log.last_timestamp_ms,
             stored_bytes: log.stored_bytes,
+            sent_bytes: log.sent_bytes,
             producers: log.producers,
             read_level: log.read_level.as_ref().map(level),
             retention: retention::View::of(log),

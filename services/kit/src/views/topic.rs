@@ -31,6 +31,9 @@ pub struct Summary<'a> {
     pub rows: Option<u64>,
     /// The size of the records and the rows.
     pub bytes: u64,
+    /// The size of the records as they were sent, if producers have compressed any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent_bytes: Option<u64>,
     /// The groups that have partitions.
     pub spread: Vec<Share>,
     /// The logs whose retention or table limits are not the topic's, as after their restore.
@@ -61,6 +64,9 @@ impl<'a> Summary<'a> {
             // The cleanup includes an offset, which differs among partitions.
             (log.retention, table.map(|table| TableLimits { cleanup: None, ..table }))
         };
+        let is_compressed = logs.iter().any(|log| log.sent_bytes.is_some());
+        let sent_bytes: u64 =
+            logs.iter().map(|log| log.sent_bytes.unwrap_or(log.stored_bytes)).sum();
         let differing = logs.iter().filter(|log| limits(log) != limits(&topic.log));
         Self {
             name: topic.name(),
@@ -77,6 +83,7 @@ impl<'a> Summary<'a> {
             records: logs.iter().copied().map(records).sum(),
             rows: topic.is_table().then(|| tables.map(|table| table.keys).sum()),
             bytes: logs.iter().copied().map(size).sum(),
+            sent_bytes: is_compressed.then_some(sent_bytes),
             spread: spread
                 .into_iter()
                 .map(|(group, partitions)| Share { group, partitions })

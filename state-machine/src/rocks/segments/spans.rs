@@ -26,10 +26,10 @@ struct Span {
     /// The last offsets of its first and its last batch.
     first: Offset,
     last: Offset,
-    /// The log's byte count before its first batch, and after its last.
+    /// The log's count of plain bytes before its first batch, and after its last.
     from_bytes: u64,
     to_bytes: u64,
-    /// Of the batches that are in the segment.
+    /// The stored size of the batches that are in the segment.
     bytes: u64,
 }
 
@@ -89,7 +89,8 @@ impl OpenSpans {
         if key.first() != Some(&BATCH) {
             return None;
         }
-        let (header, batch) = part.split_at(PartHeader::parse(part).expect(OURS).1);
+        let (parsed, batch_at) = PartHeader::parse(part).expect(OURS);
+        let (header, batch) = part.split_at(batch_at);
         let pointer = logged.iter().find_map(|entry| entry.locate(batch))?;
         let file =
             segments.linked.get_mut(&pointer.segment).filter(|file| file.source.is_some())?;
@@ -112,7 +113,8 @@ impl OpenSpans {
             bytes: 0,
         });
         assert!(span.last <= at.last_offset, "a span grows at its end");
-        (span.last, span.to_bytes) = (at.last_offset, at.bytes_before + bytes);
+        span.last = at.last_offset;
+        span.to_bytes = at.bytes_before + parsed.plain_len(batch.len()) as u64;
         span.bytes += bytes;
         Some([(key.clone(), pointer.row(header)), span.encode()])
     }

@@ -225,7 +225,7 @@ fn read_part(view: &Frozen, Row { pointer, header, .. }: &Row) -> Result<Vec<u8>
     let what = format!("the batch at byte {} of segment {:016x}", pointer.at, pointer.segment);
     let (parsed, _) = PartHeader::parse(header).map_err(ViewError::damaged(&what))?;
     let batch = view.files.read(&[*pointer])?.concat();
-    if crc32c::crc32c(&batch) != parsed.crc32c {
+    if crc32c::crc32c(&batch) != parsed.stored_crc32c() {
         return Err(ViewError::corrupt(what, "it does not have its checksum"));
     }
     Ok([header.as_slice(), &batch].concat())

@@ -27,6 +27,7 @@ const MAX_DEPARTURES: usize = PERIODS as usize + 2;
 #[derive(Clone, Copy, Default)]
 pub(super) struct RowLimits {
     pub max_age_ms: Option<u64>,
+    /// In plain bytes. A row has no sent size, so a topic's limit is scaled by its mean ratio.
     pub max_bytes: Option<u64>,
 }
 
@@ -39,14 +40,15 @@ impl RowLimits {
             return Self::default();
         };
         let retention = retained.retention;
-        match table.policy() {
+        let limits = match table.policy() {
             Policy::Compact => Self::default(),
             Policy::CompactAndDelete { max_age_ms, max_bytes } => Self { max_age_ms, max_bytes },
             Policy::Delete => Self {
                 max_age_ms: retention.max_age_ms,
                 max_bytes: retention.max_bytes.filter(|_| retention.on_full == OnFull::TrimOldest),
             },
-        }
+        };
+        Self { max_bytes: limits.max_bytes.map(|max| log.plain_equivalent(max)), ..limits }
     }
 
     /// When the oldest row of a partition of `bytes` bytes is deleted. As in Kafka, a limit on the

@@ -199,6 +199,7 @@ mod tests {
             created: TimestampMs(0),
             last_timestamp: TimestampMs(19),
             stored_bytes: 0,
+            sent_bytes: None,
             producers: 0,
             read_level: None,
             retention: None,
