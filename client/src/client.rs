@@ -18,6 +18,7 @@ use crate::{
     replicas::Route,
     retry::RetryPolicy,
     routing::Routing,
+    shared_tails::SharedTails,
     sites::{Site, Sites, Sorting},
     table,
     transport::{Endpoint, Transport},
@@ -39,6 +40,7 @@ pub(crate) struct Shared {
     /// For writes to tables.
     pub(crate) writers: table::Writers,
     pub(crate) table_lanes: table::Lanes,
+    pub(crate) tails: SharedTails,
     /// If the cluster has a table, all its nodes know about tables.
     pub(crate) has_seen_table: AtomicBool,
 }
@@ -56,6 +58,7 @@ impl Shared {
             ending_producers: watch::Sender::new(0),
             writers: table::Writers::default(),
             table_lanes: table::Lanes::default(),
+            tails: SharedTails::default(),
             has_seen_table: AtomicBool::new(false),
         }
     }

@@ -171,8 +171,8 @@ impl Error {
         Self::of(ErrorKind::Corrupt, message)
     }
 
-    /// A stream was ended because its reader is too slow. The reader can continue with another
-    /// stream.
+    /// A stream was ended because its reader is too slow, or because the client replaces it.
+    /// Nothing has failed, and the reader can continue with another stream.
     pub(crate) fn behind() -> Self {
         let message = "the reader is too slow: more records arrived than this client keeps for it";
         let mut error = Self::of(ErrorKind::ResourceExhausted, message);

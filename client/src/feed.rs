@@ -2,11 +2,11 @@
 //! reader or a tailer) decides what to request then; this module decides when to stop retrying.
 
 use std::{
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use futures::{StreamExt, future::BoxFuture};
+use futures::{Stream, StreamExt, future::BoxFuture};
 use quorate_proto::v1::{self as wire, ReadResponse};
 
 use crate::{
@@ -19,6 +19,7 @@ use crate::{
     logs::present,
     retry::Hints,
     runtime::{self, Moment},
+    shared_tails::{SharedTail, SharedTails},
     slow_line,
     transport::{Answers, Endpoint},
     waiting::FailedAttempts,
@@ -31,30 +32,53 @@ const END: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub(crate) enum StreamRequest {
     Read(wire::ReadRequest),
-    Tail(wire::TailRequest),
+    Tail { request: wire::TailRequest, shared: bool },
 }
 
 impl StreamRequest {
     fn rpc(&self) -> &'static str {
         match self {
             Self::Read(_) => "Read",
-            Self::Tail(_) => "Tail",
+            Self::Tail { .. } => "Tail",
         }
     }
 }
 
-/// A stream that only its owner polls. So whatever contains it can be shared, and programs can spawn tasks that
-/// work with it. The lock is never taken.
-struct Owned(Mutex<Answers<ReadResponse>>);
+/// Where the messages come from.
+enum Source {
+    /// A call of its own. Only its owner polls it, and the lock is never taken. With the lock, whatever contains the
+    /// stream can be shared, and programs can spawn tasks that work with it.
+    Call(Mutex<Answers<ReadResponse>>, Arrival),
+    Shared(SharedTail),
+}
 
-impl Owned {
-    fn new(stream: Answers<ReadResponse>) -> Self {
-        Self(Mutex::new(stream))
+impl Source {
+    fn get(&mut self) -> &mut (dyn Stream<Item = Result<ReadResponse>> + Send + Unpin) {
+        match self {
+            Self::Call(stream, _) => unlocked(stream),
+            Self::Shared(tail) => tail,
+        }
     }
 
-    fn get(&mut self) -> &mut Answers<ReadResponse> {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+    /// The next item, or `None` after `limit`. Cancel safe.
+    async fn next_within(&mut self, limit: Duration) -> Option<Option<Result<ReadResponse>>> {
+        match self {
+            Self::Call(stream, arrival) => arrival::next(unlocked(stream), arrival, limit).await,
+            Self::Shared(tail) => runtime::timeout(limit, tail.next()).await,
+        }
     }
+
+    /// The last message arrived after this moment.
+    fn came_after(&self) -> Moment {
+        match self {
+            Self::Call(_, arrival) => arrival.since(),
+            Self::Shared(tail) => tail.came_after(),
+        }
+    }
+}
+
+fn unlocked(stream: &mut Mutex<Answers<ReadResponse>>) -> &mut Answers<ReadResponse> {
+    stream.get_mut().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// An open stream, or everything that is needed to open it again.
@@ -63,8 +87,7 @@ pub(crate) struct Feed {
     rpc: &'static str,
     log: String,
     endpoint: Endpoint,
-    stream: Option<Owned>,
-    arrival: Arrival,
+    stream: Option<Source>,
     /// The last message arrived after this moment.
     came_after: Moment,
     /// Counts as a read in flight at the endpoint.
@@ -93,20 +116,22 @@ impl Feed {
     ) -> BoxFuture<'a, Result<(Self, wire::ReadHeader, ReadResponse)>> {
         Box::pin(async move {
             let call = Call::read(request.rpc(), log, requested);
-            let (Began { stream, header, first, requested_at: since }, endpoint) = client
-                .call_unboxed(call, |transport, to, timeout| {
-                    let request = request.clone();
-                    async move { begin(&*transport, &to, request, timeout).await }
-                })
-                .await?;
+            let (Began { stream, header, first, requested_at: since }, endpoint) =
+                client
+                    .call_unboxed(call, |transport, to, timeout| {
+                        let request = request.clone();
+                        async move {
+                            begin(&client.shared.tails, &transport, &to, request, timeout).await
+                        }
+                    })
+                    .await?;
             let feed = Self {
                 load: Some(Load::at(client, &endpoint)),
                 client: client.clone(),
                 rpc: request.rpc(),
                 log: log.to_owned(),
                 endpoint,
-                stream: Some(Owned::new(stream)),
-                arrival: Arrival::new(since),
+                stream: Some(stream),
                 came_after: since,
                 idle,
                 requested: client.routed(log, requested).into_owned(),
@@ -132,6 +157,11 @@ impl Feed {
         self.came_after
     }
 
+    /// Whether it is open, on a stream of shared tails.
+    pub(crate) fn is_shared(&self) -> bool {
+        matches!(self.stream, Some(Source::Shared(_)))
+    }
+
     /// The next message, or `None` if the stream ended without an error. If the stream is broken,
     /// opens another one with the request `request()`. Cancel safe.
     pub(crate) async fn next(
@@ -146,7 +176,7 @@ impl Feed {
                 }
                 continue;
             };
-            let mut next = arrival::next(stream.get(), &mut self.arrival, self.idle).await;
+            let mut next = stream.next_within(self.idle).await;
             if next.is_none() {
                 let since_progress = || {
                     self.client.shared.transport_to(&self.endpoint).since_progress(&self.endpoint)
@@ -155,7 +185,7 @@ impl Feed {
             }
             match next {
                 Some(Some(Ok(message))) => {
-                    self.came_after = self.arrival.since();
+                    self.came_after = stream.came_after();
                     // A later header shows that the stream works, as a record does. The first
                     // message of a reopened stream (see `reopen`) does not show that much.
                     if let Some(header) = &message.header {
@@ -247,12 +277,14 @@ impl Feed {
             self.client.steer(&call, &mut self.endpoint)?;
             let transport = self.client.shared.transport_to(&self.endpoint).clone();
             let timeout = self.client.timeout().min(self.idle);
-            let began = begin(&*transport, &self.endpoint, request, timeout).await?;
+            let began =
+                begin(&self.client.shared.tails, &transport, &self.endpoint, request, timeout)
+                    .await?;
             let Began { stream, header, first, requested_at } = began;
-            (self.arrival, self.came_after) = (Arrival::new(requested_at), requested_at);
+            self.came_after = requested_at;
             tracing::debug!(log = self.log, endpoint = %self.endpoint, "a read stream is resumed");
             self.client.learn(&self.log, &self.endpoint, &header);
-            self.stream = Some(Owned::new(stream));
+            self.stream = Some(stream);
             self.load = Some(Load::at(&self.client, &self.endpoint));
             Ok(first)
         })
@@ -261,7 +293,7 @@ impl Feed {
 
 /// A stream and its first message.
 struct Began {
-    stream: Answers<ReadResponse>,
+    stream: Source,
     header: wire::ReadHeader,
     first: ReadResponse,
     /// The moment before the request was sent.
@@ -269,7 +301,8 @@ struct Began {
 }
 
 async fn begin(
-    transport: &dyn crate::Transport,
+    tails: &SharedTails,
+    transport: &Arc<dyn crate::Transport>,
     to: &Endpoint,
     request: StreamRequest,
     timeout: Duration,
@@ -277,18 +310,26 @@ async fn begin(
     let requested_at = Moment::now();
     let required = Required::by(match &request {
         StreamRequest::Read(request) => request.consistency.as_ref(),
-        StreamRequest::Tail(request) => request.consistency.as_ref(),
+        StreamRequest::Tail { request, .. } => request.consistency.as_ref(),
     });
+    let accept = |stream: Source, mut first: ReadResponse| -> Result<Began> {
+        required.check(first.header.as_mut()).map_err(|error| error.at(to.as_str()))?;
+        let header = present(first.header.clone(), "header")?;
+        Ok(Began { stream, header, first, requested_at })
+    };
     let began = async {
+        if let StreamRequest::Tail { request, shared: true } = &request
+            && let Some((tail, first)) = Box::pin(tails.open(transport, to, request)).await?
+        {
+            return accept(Source::Shared(tail), first);
+        }
         let mut stream = match request {
             StreamRequest::Read(request) => transport.read(to, request, timeout).await?,
-            StreamRequest::Tail(request) => transport.tail(to, request, timeout).await?,
+            StreamRequest::Tail { request, .. } => transport.tail(to, request, timeout).await?,
         };
         match stream.next().await {
-            Some(Ok(mut first)) => {
-                required.check(first.header.as_mut()).map_err(|error| error.at(to.as_str()))?;
-                let header = present(first.header.clone(), "header")?;
-                Ok(Began { stream, header, first, requested_at })
+            Some(Ok(first)) => {
+                accept(Source::Call(Mutex::new(stream), Arrival::new(requested_at)), first)
             }
             Some(Err(error)) => Err(error),
             None => {

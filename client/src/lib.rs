@@ -148,6 +148,7 @@ mod routing;
 mod runtime;
 mod security;
 mod session;
+mod shared_tails;
 mod sites;
 mod slow_line;
 mod stored;

@@ -221,9 +221,31 @@ impl Shown {
         }))
     }
 
+    /// The same for a stream of shared tails. New tails keep joining it, so it also ends when the
+    /// token is merely replaced. Its tails then continue on a stream with the new token.
+    pub(crate) fn check_tails(
+        self,
+        answers: Answers<wire::TailManyResponse>,
+    ) -> Answers<wire::TailManyResponse> {
+        Box::pin(answers.map(move |message| {
+            let message = message.map_err(|error| self.check_refusal(error))?;
+            let is_refused = message.answers.iter().any(|answer| {
+                matches!(&answer.result, Some(wire::tail_answer::Result::Error(detail))
+                    if detail.kind() == wire::ErrorKind::NotAuthenticated)
+            });
+            let age = if is_refused { Duration::ZERO } else { LOOK_EVERY };
+            if self.was_outdated(age) { Err(Error::behind()) } else { Ok(message) }
+        }))
+    }
+
     /// Whether the file has another token by now.
     pub(crate) fn is_outdated(&self) -> bool {
-        let now = self.token.as_ref().map(|token| token.current(Duration::ZERO));
+        self.was_outdated(Duration::ZERO)
+    }
+
+    /// The same by a reading of the file that is at most `age` old.
+    fn was_outdated(&self, age: Duration) -> bool {
+        let now = self.token.as_ref().map(|token| token.current(age));
         now.is_some_and(|now| now.is_ok_and(|now| Some(now) != self.header))
     }
 }

@@ -49,6 +49,7 @@ pub struct Tail {
     on_trimmed: OnTrimmed,
     filter: Option<KeyFilter>,
     offsets_only: bool,
+    shared: bool,
 }
 
 impl Client {
@@ -81,6 +82,7 @@ impl Client {
             on_trimmed: OnTrimmed::Fail,
             filter: None,
             offsets_only: false,
+            shared: false,
         }
     }
 }
@@ -157,6 +159,17 @@ impl Tail {
         self.on_trimmed(OnTrimmed::Skip)
     }
 
+    /// Shares one stream with the client's other shared tails at the same node. Use it to follow
+    /// many logs: records that are applied together arrive in one message.
+    ///
+    /// Events, errors and guarantees stay the same, and a tail that isn't read delays no other. A
+    /// client can have 16,384 shared tails at each node. If the node is older than 0.9.0, or has
+    /// to relay the tail, the tail gets a stream of its own.
+    pub fn shared(mut self) -> Self {
+        self.shared = true;
+        self
+    }
+
     /// Reads from this node only. A broken stream is then an error.
     pub fn at(mut self, endpoint: &Endpoint) -> Self {
         self.client = self.client.pinned_to(endpoint);
@@ -213,10 +226,8 @@ impl Tail {
             let (feed, header, first) = loop {
                 let required = reading.required();
                 let requested = Some(required.to_wire());
-                let ask = StreamRequest::Tail(wire::TailRequest {
-                    consistency: requested,
-                    ..request.clone()
-                });
+                let asked = wire::TailRequest { consistency: requested, ..request.clone() };
+                let ask = StreamRequest::Tail { request: asked, shared: self.shared };
                 let (client, log) = (&self.client, &self.log);
                 match Feed::open(client, log, required, &ask, idle, self.resume_timeout).await {
                     Ok(began) => break began,
@@ -241,6 +252,7 @@ impl Tail {
                 request,
                 consistency: self.consistency,
                 session: self.session,
+                shared: self.shared,
                 on_trimmed: self.on_trimmed,
                 gap,
                 reached: Position::from_bytes(header.position.clone()),
@@ -302,6 +314,7 @@ pub struct Tailer {
     feed: Feed,
     progress: ReadProgress,
     request: wire::TailRequest,
+    shared: bool,
     consistency: Consistency,
     session: Option<Session>,
     header: ReadHeader,
@@ -358,6 +371,12 @@ impl Tailer {
         self.feed.endpoint()
     }
 
+    /// Returns whether the tail is on a [shared](Tail::shared) stream at the moment.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.feed.is_shared()
+    }
+
     /// Waits for the next records or the next header.
     ///
     /// This method is cancel safe: no records are lost if the future is dropped.
@@ -406,7 +425,7 @@ impl Tailer {
                 Ok(None) => {}
                 Err(error) => self.feed.broke(error.at(self.feed.endpoint().as_str()))?,
             }
-            let Self { feed, progress, request, consistency, header, reached, .. } = self;
+            let Self { feed, progress, request, shared, consistency, header, reached, .. } = self;
             let resume = || {
                 let mut request = request.clone();
                 if let Some(next) = progress.next_offset() {
@@ -416,7 +435,7 @@ impl Tailer {
                 let required = consistency.clone().at_least(reached.clone());
                 request.consistency = Some(required.to_wire());
                 request.incarnation = Some(header.incarnation);
-                StreamRequest::Tail(request)
+                StreamRequest::Tail { request, shared: *shared }
             };
             match feed.next(resume).await {
                 Err(error) => match error.first_left(self.on_trimmed) {

@@ -70,3 +70,9 @@ pub const ACTING_FOR: &str = "quorate-acting-for";
 
 /// A header like `grpc-timeout`, whose time starts when the whole request has arrived.
 pub const TIMEOUT_AFTER_ARRIVAL: &str = "quorate-timeout";
+
+/// The credit with which each tail of a `TailMany` stream starts.
+pub const TAIL_CREDIT_BYTES: u32 = 1024 * 1024;
+
+/// The most tails that one `TailManyRequest` may open.
+pub const MAX_TAILS_PER_REQUEST: usize = 1024;

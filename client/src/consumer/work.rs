@@ -96,6 +96,7 @@ impl Claimant {
                 let consistency = Consistency::eventual().at_least(claimed.position.clone());
                 let tail = client.tail(log).from_offset(first.from_offset).consistency(consistency);
                 let tail = tail.incarnation(claimed.incarnation).on_trimmed(OnTrimmed::Skip);
+                let tail = if self.settings.is_topic { tail.shared() } else { tail };
                 let is_last = self.is_last(first);
                 Work::Ordered {
                     claim,

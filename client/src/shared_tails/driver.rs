@@ -153,7 +153,8 @@ impl Driver {
             Some(Answer::Error(detail)) => Err(Error::from_detail(detail).at(self.to.as_str())),
             None => Err(Error::corrupt("a tail's answer has no result").at(self.to.as_str())),
         };
-        let received = message.map(|message| Box::new(Received { message, cost_bytes, came_after }));
+        let received =
+            message.map(|message| Box::new(Received { message, cost_bytes, came_after }));
         // The tail may just have been dropped.
         let _ = inbox.send(received);
     }

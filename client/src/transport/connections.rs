@@ -33,9 +33,9 @@ const EXPORT_WINDOWS: u32 = 4;
 /// this many connections of their own, where they can't hold up other calls.
 pub(super) const WATCH_CONNECTIONS: u32 = 4;
 
-/// A producer keeps its stream open. Producers may take half of the streams that nodes allow a connection by default,
+/// Producers and tails keep their streams open. They may take half of the streams that nodes allow a connection by default,
 /// and further ones get further connections.
-const APPEND_STREAMS: usize = 500;
+const LASTING_STREAMS: usize = 500;
 
 /// A connection counts as broken if the node does not answer for this long: interval + timeout.
 const KEEPALIVE: Keepalive =
@@ -51,8 +51,8 @@ pub(super) enum Purpose {
     /// With a number below [`WATCH_CONNECTIONS`].
     Watches(u32),
 
-    /// For the producers that don't fit on the connection for calls.
-    Appends(u32),
+    /// For the producers and tails that don't fit on the connection for calls.
+    Overflow(u32),
 }
 
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ pub(super) struct Connection {
     pub(super) channel: Channel,
     /// For reads that may be held back by their window (`receive`).
     pub(super) held_back: Arc<Semaphore>,
-    append_streams: Arc<Semaphore>,
+    lasting_streams: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
@@ -111,20 +111,23 @@ impl Connections {
             ),
         };
         let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
-        let append_streams = Arc::new(Semaphore::new(APPEND_STREAMS));
-        let connection = Connection { channel, held_back, append_streams };
+        let lasting_streams = Arc::new(Semaphore::new(LASTING_STREAMS));
+        let connection = Connection { channel, held_back, lasting_streams };
         connections.insert(key, connection.clone());
         Ok(connection)
     }
 
-    /// A channel that can take another append stream. The stream has to keep the permit.
-    pub(super) fn for_appends(&self, to: &Endpoint) -> Result<(Channel, OwnedSemaphorePermit)> {
+    /// A channel that can take the stream of another producer or tail. The stream has to keep the permit.
+    pub(super) fn for_lasting_stream(
+        &self,
+        to: &Endpoint,
+    ) -> Result<(Channel, OwnedSemaphorePermit)> {
         let (mut connection, mut number) = (self.for_calls(to)?, 0);
         loop {
-            if let Ok(permit) = connection.append_streams.try_acquire_owned() {
+            if let Ok(permit) = connection.lasting_streams.try_acquire_owned() {
                 return Ok((connection.channel, permit));
             }
-            connection = self.for_purpose(to, Purpose::Appends(number))?;
+            connection = self.for_purpose(to, Purpose::Overflow(number))?;
             number += 1;
         }
     }

@@ -241,7 +241,7 @@ macro_rules! grpc_transport {
                 timeout: Duration,
             ) -> Result<Answers<wire::AppendStreamResponse>> {
                 let shown = self.connections.security.show(to)?;
-                let (channel, permit) = self.connections.for_appends(to)?;
+                let (channel, permit) = self.connections.for_lasting_stream(to)?;
                 let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let requests = UnboundedReceiverStream::new(requests);
@@ -307,18 +307,36 @@ macro_rules! grpc_transport {
                 request: wire::TailRequest,
                 timeout: Duration,
             ) -> Result<Answers<wire::ReadResponse>> {
-                let purpose = match request.offsets_only {
-                    true => Purpose::Watches(crc32c::crc32c(request.log.as_bytes()) % WATCH_CONNECTIONS),
-                    false => Purpose::Calls,
-                };
                 let shown = self.connections.security.show(to)?;
-                let channel = self.connections.for_purpose(to, purpose)?.channel;
+                let (channel, permit) = if request.offsets_only {
+                    let number = crc32c::crc32c(request.log.as_bytes()) % WATCH_CONNECTIONS;
+                    (self.connections.for_purpose(to, Purpose::Watches(number))?.channel, None)
+                } else {
+                    let (channel, permit) = self.connections.for_lasting_stream(to)?;
+                    (channel, Some(permit))
+                };
                 let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let answers = self.within(to, timeout, false, stub.tail(request)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
+                let answers = answers.inspect(move |_| {
+                    let _kept = &permit;
+                });
                 Ok(receive::queued(to, answers, None))
+            }
+
+            async fn tail_many(
+                &self,
+                to: &Endpoint,
+                requests: UnboundedReceiver<wire::TailManyRequest>,
+                timeout: Duration,
+            ) -> Result<Answers<wire::TailManyResponse>> {
+                let (mut stub, shown) = self.log_service(to)?;
+                let call = stub.tail_many(UnboundedReceiverStream::new(requests));
+                let answers = self.within(to, timeout, false, call).await;
+                let answers = answers.map_err(|error| shown.check_refusal(error))?;
+                Ok(shown.check_tails(named(to, false, answers)))
             }
 
             async fn export(

@@ -236,6 +236,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "tail"))
     }
 
+    /// `LogService.TailMany`. Without it, [shared](crate::Tail::shared) tails use [`Self::tail`].
+    async fn tail_many(
+        &self,
+        to: &Endpoint,
+        requests: UnboundedReceiver<wire::TailManyRequest>,
+        timeout: Duration,
+    ) -> Result<Answers<wire::TailManyResponse>> {
+        Err(unsupported(to, "tail_many"))
+    }
+
     /// `LogService.GetKeys`. A transport may send small gets together, with `ReadMany`.
     async fn get_keys(
         &self,

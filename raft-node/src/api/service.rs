@@ -166,6 +166,18 @@ impl LogService for Logs {
         Ok(with_metadata(stream, metadata::of(&[header])))
     }
 
+    type TailManyStream = read::TailAnswers;
+
+    async fn tail_many(
+        &self,
+        request: Request<Streaming<wire::TailManyRequest>>,
+    ) -> Result<Response<Self::TailManyStream>, Status> {
+        let connection = request.extensions().get::<ClientInfo>().cloned().unwrap_or_default();
+        let credentials = Credentials::of(&request);
+        let requests = request.into_inner();
+        Ok(Response::new(read::tail_many(self.context.clone(), credentials, requests, connection)))
+    }
+
     type TailStream = read::ResponseStream;
 
     async fn tail(

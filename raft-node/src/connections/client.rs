@@ -16,7 +16,10 @@ use quorate_tls::{
     coalesce::Coalesced,
     line::{Keepalive, Line, Progress},
 };
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::{OwnedSemaphorePermit, Semaphore},
+};
 use tonic::transport::server::Connected;
 
 use super::{merge::MergedReads, secure::Peer};
@@ -47,7 +50,27 @@ impl Backlog {
     }
 }
 
+/// Limits the shared tails of a connection, which HTTP/2 doesn't count as streams.
+#[derive(Clone, Debug)]
+pub struct TailSlots(Arc<Semaphore>);
+
+impl TailSlots {
+    /// Each tail has a task, and takes a view for each of its headers.
+    pub const LIMIT: usize = 16 * 1024;
+
+    pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+        self.0.clone().try_acquire_owned().ok()
+    }
+}
+
+impl Default for TailSlots {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(Self::LIMIT)))
+    }
+}
+
 pub struct ClientConnection<C> {
+    tail_slots: TailSlots,
     connection: Coalesced<Line<C>>,
     pub(super) reads: MergedReads,
 }
@@ -57,7 +80,11 @@ impl<C> ClientConnection<C> {
     #[must_use]
     pub fn new(connection: C) -> Self {
         let line = Line::of_server(connection, CLIENT_KEEPALIVE);
-        Self { connection: Coalesced::new(line), reads: MergedReads::default() }
+        Self {
+            tail_slots: TailSlots::default(),
+            connection: Coalesced::new(line),
+            reads: MergedReads::default(),
+        }
     }
 }
 
@@ -104,6 +131,8 @@ pub struct ClientInfo {
     pub peer: Peer,
     /// When a slow transfer last advanced.
     pub progress: Progress,
+    /// For the tails of its `TailMany` streams.
+    pub tail_slots: TailSlots,
 }
 
 impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
@@ -111,6 +140,7 @@ impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
 
     fn connect_info(&self) -> ClientInfo {
         ClientInfo {
+            tail_slots: self.tail_slots.clone(),
             backlog: self.reads.backlog.clone(),
             progress: self.connection.get_ref().progress().clone(),
             peer: self.connection.get_ref().get_ref().connect_info(),

@@ -23,6 +23,6 @@ pub mod secure;
 
 pub use self::{
     accept::Acceptor,
-    client::{Backlog, CLIENT_KEEPALIVE, ClientConnection, ClientInfo},
+    client::{Backlog, CLIENT_KEEPALIVE, ClientConnection, ClientInfo, TailSlots},
     incoming::{IncomingConnection, Protocol},
 };

@@ -325,6 +325,15 @@ impl LogService for Node {
         self.serve_get(request.get_ref()).map(Response::new)
     }
 
+    type TailManyStream = Out<wire::TailManyResponse>;
+
+    async fn tail_many(
+        &self,
+        _: Request<Streaming<wire::TailManyRequest>>,
+    ) -> Result<Response<Self::TailManyStream>, Status> {
+        Err(Status::unimplemented("scripted: an old node"))
+    }
+
     type ScanTableStream = Out<wire::ScanTableResponse>;
 
     async fn scan_table(

@@ -1,11 +1,11 @@
-//! `Read`, `ReadMany` and `Tail`, and what they share with the other RPCs that read.
+//! `Read`, `ReadMany`, `Tail` and `TailMany`, and what they share with the other RPCs that read.
 //!
 //! - `consistency`: what a request requires, and what its answer reports about its freshness.
 //! - `elsewhere`: levels at a mirror, and bookmarks.
 //! - `leaderless`: how long a read waits for a leader.
 //! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message.
-//! - `serve`, `many`, `tail`: the RPCs.
+//! - `serve`, `many`, `tail`, `tail_many`: the RPCs; `outlet`: where a tail's messages go.
 //! - `table`: the RPCs that read a table's rows; `filter`: a tail of some keys.
 //! - `archive`: records before the local start offset.
 //! - `verbatim`: how their batches are sent without a copy.
@@ -16,10 +16,12 @@ mod elsewhere;
 mod filter;
 mod leaderless;
 mod many;
+mod outlet;
 mod serve;
 mod source;
 mod table;
 mod tail;
+mod tail_many;
 mod verbatim;
 
 use std::{
@@ -49,6 +51,7 @@ pub(super) use self::{
     serve::read,
     table::{Scan, get, scan},
     tail::tail,
+    tail_many::{TailAnswers, tail_many},
     verbatim::Bypass,
 };
 use super::{

@@ -10,7 +10,6 @@ use quorate_state_machine::{
     types::{GroupId, Incarnation, LogName, LogPoint, Offset},
 };
 use tokio::sync::mpsc;
-use tonic::Status;
 
 use super::{
     AHEAD, Answers, LogQuery, any,
@@ -19,6 +18,7 @@ use super::{
     cursor::{Cursor, count_missed, start_of},
     filter::Filter,
     header,
+    outlet::{Outlet, Space},
     source::{COMPLETE, Source},
     stream_of,
     table::check_is_table,
@@ -54,6 +54,19 @@ pub(in crate::api) async fn tail(
     request: TailRequest,
     deadline: Deadline,
 ) -> Result<Answers, ApiError> {
+    let (sender, receiver) = mpsc::channel(AHEAD);
+    let header = start(context, credentials, request, deadline, Outlet::Own(sender)).await?;
+    Ok((stream_of(receiver), header))
+}
+
+/// Starts the task of an authorized tail, and returns its first header.
+pub(super) async fn start(
+    context: Arc<Context>,
+    credentials: Credentials,
+    request: TailRequest,
+    deadline: Deadline,
+    outlet: Outlet,
+) -> Result<ReadHeader, ApiError> {
     let (name, group) = context.locate(&request.log)?;
     if forward::requested(request.consistency.as_ref()) {
         return Err(ApiError::unsupported(
@@ -102,7 +115,6 @@ pub(in crate::api) async fn tail(
         ms => Duration::from_millis(ms).max(MIN_HEADER_INTERVAL),
     };
     let header = header(&context, group, &view.provenance, Some(&log));
-    let (sender, receiver) = mpsc::channel(AHEAD);
     let mut consistency = request.consistency.clone();
     if let Some(consistency) = consistency.as_mut().filter(|_| !header.position_unmet) {
         // The first view includes another site's positions, which would keep all later ones linearizable.
@@ -119,19 +131,19 @@ pub(in crate::api) async fn tail(
         interval,
         not_before_ms,
         filter,
-        sender,
+        outlet,
     };
     runtime::spawn(async move {
-        let (sender, metrics) = (tail.sender.clone(), tail.context.metrics.clone());
+        let outlet = tail.outlet.clone();
+        let metrics = tail.context.metrics.clone();
         metrics.tail_started();
         let ended = tail.run(view, log, from, archived).await;
         metrics.tail_ended();
         if let Err(error) = ended {
-            // The caller may have gone.
-            let _ = sender.send(Err(error.into_status())).await;
+            outlet.fail(error).await;
         }
     });
-    Ok((stream_of(receiver), header))
+    Ok(header)
 }
 
 struct Tail {
@@ -147,7 +159,7 @@ struct Tail {
     /// Earlier records are not sent. Timestamps never go back within a log.
     not_before_ms: u64,
     filter: Option<Filter>,
-    sender: mpsc::Sender<Result<ReadResponse, Status>>,
+    outlet: Outlet,
 }
 
 /// What follows a part of a tail.
@@ -182,7 +194,7 @@ impl Tail {
         let mut changes = following.head().changes;
         loop {
             if header_due {
-                last_header = runtime::now();
+                last_header = self.outlet.interval_start(self.interval);
             }
             let mut then = if cursor.next < log.start_offset && !self.request.offsets_only {
                 let part = (&mut archived, &mut cursor);
@@ -204,8 +216,13 @@ impl Tail {
                 None => header_due = false,
             }
             view_again = false;
+            if !self.await_credit().await? {
+                return Ok(());
+            }
             // Before the view is taken, so that later changes end the next wait.
-            changes = following.head().changes;
+            let earlier_changes = std::mem::replace(&mut changes, following.head().changes);
+            // A caller that keeps records in memory has to learn of a trim.
+            header_due |= self.outlet.is_shared() && changes != earlier_changes;
             let consistency = match header_due {
                 true => self.consistency.clone(),
                 false => Some(any()),
@@ -220,6 +237,25 @@ impl Tail {
             (view, log) = view_of_log(&self.context, query, deadline).await?;
             cursor.end = log.next_offset;
         }
+    }
+
+    /// Waits until the caller accepts more. That may take any time, so no view may be held. `false`: the caller is gone.
+    async fn await_credit(&self) -> Result<bool, ApiError> {
+        while !self.outlet.has_credit() {
+            tokio::select! {
+                biased;
+                () = self.outlet.closed() => return Ok(false),
+                () = self.outlet.credited() => {}
+                () = runtime::sleep(RULES_CHECKED) => self.check_running()?,
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits for space for a message, and then checks that it may be sent.
+    async fn reserve(&self) -> Result<Space, ApiError> {
+        let space = self.outlet.reserve().await;
+        self.check_running().map(|()| space)
     }
 
     fn recent(&self) -> &TailCache {
@@ -256,14 +292,14 @@ impl Tail {
         header_due: bool,
         last_header: runtime::Instant,
     ) -> Result<Then, ApiError> {
-        self.check_running()?;
+        let space = self.reserve().await?;
         let header = header(&self.context, self.group, &view.provenance, Some(log));
         let applied = view.provenance.applied;
         drop(view);
         let batches = archived.step(&self.context, &self.credentials, log, cursor);
         let batches = batches.map_err(|error| error.decided_by(header.clone()))?;
         let header = header_due.then_some(header);
-        if !self.message(header, (batches, cursor.next), applied, log.incarnation).await? {
+        if !self.message(space, header, (batches, cursor.next), applied, log.incarnation).await? {
             return Ok(Then::End);
         }
         if cursor.next < log.start_offset {
@@ -272,7 +308,7 @@ impl Tail {
                 biased;
                 fetched = archived.fetch(&self.context, log, cursor.next) => fetched?,
                 () = runtime::sleep(quiet.min(RULES_CHECKED)) => {}
-                () = self.sender.closed() => return Ok(Then::End),
+                () = self.outlet.closed() => return Ok(Then::End),
                 () = self.context.stop.cancelled() => return Err(ApiError::shutting_down()),
             }
         }
@@ -289,7 +325,7 @@ impl Tail {
         last_header: runtime::Instant,
     ) -> Result<Option<Then>, ApiError> {
         while header_due || !cursor.done() {
-            self.check_running()?;
+            let space = self.reserve().await?;
             let source = Source::memory(&self.context, &self.replica, log);
             let batches = self.step(cursor, source.with_state(&view.state, log))?.expect(COMPLETE);
             // Made after its records were read.
@@ -297,12 +333,12 @@ impl Tail {
                 header_due.then(|| header(&self.context, self.group, &view.provenance, Some(log)));
             header_due = false;
             let at = view.provenance.applied;
-            if !self.message(header, (batches, cursor.next), at, log.incarnation).await? {
+            if !self.message(space, header, (batches, cursor.next), at, log.incarnation).await? {
                 return Ok(Some(Then::End));
             }
             // A reader that is far from the end still gets its headers in time.
-            if !cursor.done() && self.header_due(last_header) {
-                return Ok(Some(Then::View { header_due: true }));
+            if !cursor.done() && (self.header_due(last_header) || !self.outlet.has_credit()) {
+                return Ok(Some(Then::View { header_due: self.header_due(last_header) }));
             }
         }
         Ok(None)
@@ -321,6 +357,7 @@ impl Tail {
         loop {
             let quiet = self.interval.saturating_sub(last_header.elapsed());
             tokio::select! {
+                biased;
                 () = following.moved() => {}
                 () = runtime::sleep(quiet.min(RULES_CHECKED)) => {
                     self.check_running()?;
@@ -328,7 +365,7 @@ impl Tail {
                         return Ok(Then::View { header_due: true });
                     }
                 }
-                () = self.sender.closed() => return Ok(Then::End),
+                () = self.outlet.closed() => return Ok(Then::End),
                 () = self.context.stop.cancelled() => return Err(ApiError::shutting_down()),
             }
             let head = following.head();
@@ -337,7 +374,10 @@ impl Tail {
             }
             cursor.end = cursor.end.max(head.next);
             while !cursor.done() {
-                self.check_running()?;
+                if !self.outlet.has_credit() {
+                    return Ok(Then::View { header_due: self.header_due(last_header) });
+                }
+                let space = self.reserve().await?;
                 let source = Source::memory(&self.context, &self.replica, log);
                 let Some(batches) = self.step(cursor, source)? else {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
@@ -345,7 +385,7 @@ impl Tail {
                 // The position is the head's: a batch is here before the group's applied point
                 // moves.
                 let log = following.incarnation();
-                if !self.message(None, (batches, cursor.next), head.at, log).await? {
+                if !self.message(space, None, (batches, cursor.next), head.at, log).await? {
                     return Ok(Then::End);
                 }
             }
@@ -358,6 +398,7 @@ impl Tail {
     /// Sends a message with the batches before the offset `next`. All are applied at `at`. `false`: the caller is gone.
     async fn message(
         &self,
+        space: Space,
         header: Option<ReadHeader>,
         (mut batches, next): (Vec<wire::StoredBatch>, Offset),
         at: LogPoint,
@@ -365,7 +406,7 @@ impl Tail {
     ) -> Result<bool, ApiError> {
         batches.retain(|batch| batch.timestamp_ms >= self.not_before_ms);
         if header.is_none() && batches.is_empty() && !self.request.offsets_only {
-            return Ok(!self.sender.is_closed());
+            return Ok(!self.outlet.is_closed());
         }
         // A header has its own position.
         let (position, applied_index) = match header {
@@ -381,6 +422,6 @@ impl Tail {
             None if self.request.offsets_only => message.filtered_to = Some(next.0),
             None => message.batches = batches,
         }
-        Ok(self.sender.send(Ok(message)).await.is_ok())
+        Ok(self.outlet.send(space, Ok(message)).await)
     }
 }

@@ -171,7 +171,8 @@ impl Tails {
         let shared = Arc::new(SharedOutlet::new(tag, self.queue.clone(), slot));
         self.by_tag.insert(tag, shared.clone());
         let outlet = Outlet::Shared(shared);
-        let started = admit(self.context.clone(), self.credentials.clone(), request, outlet.clone());
+        let started =
+            admit(self.context.clone(), self.credentials.clone(), request, outlet.clone());
         runtime::spawn(async move {
             let started = tokio::select! {
                 biased;
@@ -220,6 +221,7 @@ async fn admit(
 
 fn too_many_tails() -> ApiError {
     let limit = TailSlots::LIMIT;
-    let why = format!("this connection carries {limit} shared tails; end some, or use another client");
+    let why =
+        format!("this connection carries {limit} shared tails; end some, or use another client");
     ApiError::of(ErrorKind::ResourceExhausted, why).overloaded("shared_tails", limit as u64)
 }
