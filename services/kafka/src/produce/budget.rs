@@ -20,7 +20,7 @@ use crate::{
 /// Decoded batches that are not answered yet. Nodes read at most 8 MiB ahead on a stream, so more would only wait.
 const IN_FLIGHT_BYTES: usize = 32 << 20;
 
-/// What a batch costs in addition to its records: at worst, a task and its queues.
+/// What a batch costs in addition to its records: at worst, a lane and its queues.
 const OVERHEAD_BYTES: usize = 4 << 10;
 
 /// Each needs up to twice `MAX_BATCH_BYTES`: for the decompressed records, and for the result.
@@ -93,5 +93,10 @@ impl Budget {
 }
 
 async fn acquire(semaphore: &Arc<Semaphore>, permits: usize) -> OwnedSemaphorePermit {
+    // Waiting counts against the task's turn even if it ends at once, and a yield would divide a request. This
+    // overtakes nobody, because released permits go to the waiting callers first.
+    if let Ok(permit) = semaphore.clone().try_acquire_many_owned(permits as u32) {
+        return permit;
+    }
     semaphore.clone().acquire_many_owned(permits as u32).await.expect("it is never closed")
 }

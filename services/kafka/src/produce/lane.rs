@@ -1,63 +1,206 @@
-//! The task that drives a window. It exists only while the window has batches, so an idle partition costs nothing.
+//! The task that drives all windows of a connection.
+//!
+//! It gets the batches of a request together, and sends them without yielding. The SDK has one stream to each node, so
+//! they leave in one write, and the leader proposes those of a group as one Raft entry. Each is still an append with an
+//! outcome of its own. A lane exists only while its window has batches, so an idle partition costs nothing.
 
 use std::{
     collections::{HashMap, VecDeque},
+    future::pending,
     sync::Arc,
 };
 
-use futures::future::OptionFuture;
-use parking_lot::Mutex;
-use quorate_client::{AppendAttempt, AppendPipe, Error, ErrorKind};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use quorate_client::{AppendAttempt, AppendPipe, Appended, Error, ErrorKind};
 use tokio::{sync::mpsc, time::Instant};
 
 use super::window::{Job, Memory, Producer, Step, Window};
-use crate::call::{Call, Gateway};
+use crate::call::{Call, Caller, Gateway};
 
 /// Maximum number of lanes of a connection whose last failure is remembered. Clients choose the keys.
 const MAX_FAILED: usize = 4096;
+
+/// A connection without batches keeps the capacity for this many lanes.
+const SPARE_LANES: usize = 64;
 
 /// Batches with the same key keep their order.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     pub log: Arc<str>,
     pub producer_id: Option<i64>,
-    pub caller: u64,
-}
-
-#[derive(Default)]
-struct State {
-    /// Unbounded, because each job holds a share of the budget.
-    running: HashMap<Key, mpsc::UnboundedSender<Box<Job>>>,
-    failed: HashMap<Key, Memory>,
 }
 
 /// The lanes of a connection. They outlive it until their batches have ended.
-#[derive(Clone, Default)]
-pub(super) struct Lanes(Arc<Mutex<State>>);
+#[derive(Default)]
+pub(super) struct Lanes {
+    /// Absent until the first batch. Unbounded, because each job holds a share of the budget.
+    driver: Option<mpsc::UnboundedSender<Vec<(Key, Job)>>>,
+}
 
 impl Lanes {
-    pub fn submit(&self, call: &Call, key: Key, job: Job) {
-        let mut state = self.0.lock();
-        if let Some(lane) = state.running.get(&key) {
-            // It fails only when the runtime stops. The job's client then gets a timeout.
-            let _ = lane.send(Box::new(job));
+    /// Queues batches that are sent together. All calls of a connection have the same caller.
+    pub fn submit(&mut self, call: &Call, jobs: Vec<(Key, Job)>) {
+        if jobs.is_empty() {
             return;
         }
-        let (sender, jobs) = mpsc::unbounded_channel();
-        state.running.insert(key.clone(), sender);
-        let memory = state.failed.remove(&key);
-        drop(state);
-        let producer = match (key.producer_id, &memory) {
-            (Some(id), _) => Producer::Client(id),
-            (None, Some(Memory::Own(own))) => Producer::Own(*own),
-            (None, _) => Producer::Own(call.gateway.producers.spares.take(&key.log)),
-        };
-        let mut window = Window::new(producer, memory);
-        window.push(job);
-        let pipe = call.caller.client.append_pipe(&key.log);
-        let lane =
-            Lane { lanes: self.clone(), gateway: call.gateway.clone(), key, jobs, window, pipe };
-        tokio::spawn(lane.run());
+        let driver = self.driver.get_or_insert_with(|| {
+            let (sender, submitted) = mpsc::unbounded_channel();
+            let driver = Driver {
+                gateway: call.gateway.clone(),
+                caller: call.caller.clone(),
+                lanes: HashMap::new(),
+                failed: HashMap::new(),
+                events: FuturesUnordered::new(),
+            };
+            tokio::spawn(driver.run(submitted));
+            sender
+        });
+        // It fails only when the runtime stops. The client then gets timeouts.
+        let _ = driver.send(jobs);
+    }
+}
+
+/// One producer's batches for one partition.
+struct Lane {
+    window: Window,
+    pipe: AppendPipe,
+    /// The unanswered attempts after the one that is awaited, oldest first.
+    attempts: VecDeque<AppendAttempt>,
+    awaited: Awaited,
+}
+
+/// The event that a lane has in [`Driver::events`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaited {
+    Nothing,
+    Answer,
+    EndOfPause,
+}
+
+enum Event {
+    Appended(Appended),
+    Failed { error: Error, has_switched: bool },
+    EndOfPause,
+}
+
+struct Driver {
+    gateway: Arc<Gateway>,
+    caller: Arc<Caller>,
+    /// Boxed, so that the spare capacity of an idle connection is small.
+    lanes: HashMap<Key, Box<Lane>>,
+    failed: HashMap<Key, Memory>,
+    /// The next event of each lane. The driver waits for no single one, so a lane never delays another.
+    events: FuturesUnordered<BoxFuture<'static, (Key, Event)>>,
+}
+
+impl Driver {
+    async fn run(mut self, mut submitted: mpsc::UnboundedReceiver<Vec<(Key, Job)>>) {
+        // A set that has polled all its futures wakes its task again, and with it another thread. This future is
+        // polled only once, which prevents that.
+        self.events.push(pending().boxed());
+        let mut is_connected = true;
+        while is_connected || !self.lanes.is_empty() {
+            tokio::select! {
+                biased;
+                Some((key, event)) = self.events.next() => self.on_event(key, event),
+                jobs = submitted.recv(), if is_connected => match jobs {
+                    Some(jobs) => jobs.into_iter().for_each(|(key, job)| self.push(key, job)),
+                    None => is_connected = false,
+                },
+            }
+        }
+    }
+
+    fn push(&mut self, key: Key, job: Job) {
+        let lane = self.lanes.entry(key.clone()).or_insert_with(|| {
+            let memory = self.failed.remove(&key);
+            let producer = match (key.producer_id, &memory) {
+                (Some(id), _) => Producer::Client(id),
+                (None, Some(Memory::Own(own))) => Producer::Own(*own),
+                (None, _) => Producer::Own(self.gateway.producers.spares.take(&key.log)),
+            };
+            Box::new(Lane {
+                window: Window::new(producer, memory),
+                pipe: self.caller.client.append_pipe(&key.log),
+                attempts: VecDeque::new(),
+                awaited: Awaited::Nothing,
+            })
+        });
+        lane.window.push(job);
+        if lane.awaited != Awaited::EndOfPause {
+            self.advance(key);
+        }
+    }
+
+    fn on_event(&mut self, key: Key, event: Event) {
+        let lane = self.lanes.get_mut(&key).expect("a lane outlives its events");
+        lane.awaited = Awaited::Nothing;
+        match event {
+            Event::Appended(appended) => {
+                lane.pipe.confirm(&appended);
+                lane.window.answer(Ok(appended));
+            }
+            Event::Failed { error, has_switched } => {
+                lane.window.has_switched = has_switched;
+                lane.window.answer(Err(error));
+            }
+            Event::EndOfPause => {}
+        }
+        self.advance(key);
+    }
+
+    /// Lets a lane answer and send what it can. Afterwards it has exactly one event to come, or has ended.
+    fn advance(&mut self, key: Key) {
+        let lane = self.lanes.get_mut(&key).expect("only a lane with batches advances");
+        let Lane { window, pipe, attempts, awaited } = &mut **lane;
+        let step = window.advance(Instant::now(), |batch, options| {
+            attempts.push_back(pipe.send(batch, options));
+        });
+        if *awaited == Awaited::Answer {
+            assert!(matches!(step, Step::Wait), "a window waits for all its attempts");
+            return;
+        }
+        match step {
+            Step::Idle => self.end(key),
+            Step::Retry(error) => {
+                *awaited = Awaited::EndOfPause;
+                let pause = tokio::time::sleep(pipe.redirect(&error));
+                self.events.push(pause.map(move |()| (key, Event::EndOfPause)).boxed());
+            }
+            Step::Wait => {
+                *awaited = Awaited::Answer;
+                let oldest = attempts.pop_front().expect("a window waits only for an attempt");
+                let answer = answer(self.gateway.clone(), oldest);
+                self.events.push(answer.map(move |event| (key, event)).boxed());
+            }
+        }
+    }
+
+    fn end(&mut self, key: Key) {
+        let mut lane = self.lanes.remove(&key).expect("a lane ends once");
+        if self.lanes.is_empty() {
+            self.lanes.shrink_to(SPARE_LANES);
+        }
+        match (lane.window.memory.take(), &lane.window.producer) {
+            (Some(memory), _) => {
+                if self.failed.len() >= MAX_FAILED {
+                    self.failed.clear();
+                }
+                self.failed.insert(key, memory);
+            }
+            (None, Producer::Own(own)) => self.gateway.producers.spares.put(key.log, *own),
+            (None, Producer::Client(_)) => {}
+        }
+    }
+}
+
+async fn answer(gateway: Arc<Gateway>, attempt: AppendAttempt) -> Event {
+    match attempt.await {
+        Ok(appended) => Event::Appended(appended),
+        Err(error) => {
+            let has_switched = has_switched(&gateway, &error).await;
+            Event::Failed { error, has_switched }
+        }
     }
 }
 
@@ -75,71 +218,4 @@ async fn has_switched(gateway: &Gateway, error: &Error) -> bool {
         ));
     }
     has_switched
-}
-
-struct Lane {
-    lanes: Lanes,
-    gateway: Arc<Gateway>,
-    key: Key,
-    jobs: mpsc::UnboundedReceiver<Box<Job>>,
-    window: Window,
-    pipe: AppendPipe,
-}
-
-impl Lane {
-    async fn run(mut self) {
-        let mut attempts = VecDeque::<AppendAttempt>::new();
-        loop {
-            while let Ok(job) = self.jobs.try_recv() {
-                self.window.push(*job);
-            }
-            let step = self.window.advance(Instant::now(), |batch, options| {
-                attempts.push_back(self.pipe.send(batch, options));
-            });
-            match step {
-                Step::Idle if self.end() => return,
-                Step::Idle => {}
-                Step::Retry(error) => tokio::time::sleep(self.pipe.redirect(&error)).await,
-                Step::Wait => tokio::select! {
-                    biased;
-                    Some(result) = OptionFuture::from(attempts.front_mut()) => {
-                        attempts.pop_front();
-                        if let Ok(appended) = &result {
-                            self.pipe.confirm(appended);
-                        }
-                        if let Err(error) = &result {
-                            self.window.has_switched = has_switched(&self.gateway, error).await;
-                        }
-                        self.window.answer(result);
-                    }
-                    Some(job) = self.jobs.recv() => self.window.push(*job),
-                },
-            }
-        }
-    }
-
-    /// Returns `false` if another job has arrived. Jobs are sent under the same lock, so none is lost.
-    fn end(&mut self) -> bool {
-        let mut state = self.lanes.0.lock();
-        if !self.jobs.is_empty() {
-            return false;
-        }
-        state.running.remove(&self.key);
-        if state.running.is_empty() {
-            state.running.shrink_to(16);
-        }
-        match (self.window.memory.take(), &self.window.producer) {
-            (Some(memory), _) => {
-                if state.failed.len() >= MAX_FAILED {
-                    state.failed.clear();
-                }
-                state.failed.insert(self.key.clone(), memory);
-            }
-            (None, Producer::Own(own)) => {
-                self.gateway.producers.spares.put(self.key.log.clone(), *own);
-            }
-            (None, Producer::Client(_)) => {}
-        }
-        true
-    }
 }

@@ -5,7 +5,7 @@
 //! | `request` | from a request to batches, and from their outcomes to the answer |
 //! | `budget` | the memory and the threads for decoding, shared by all connections |
 //! | `window` | the unanswered batches of a producer in a partition: what to send again, and what to answer. No I/O |
-//! | `lane` | the task that drives a window while it has batches |
+//! | `lane` | the task that drives a connection's windows, and sends the batches of a request together |
 //! | `ids` | producer ids and sequences |
 
 mod budget;

@@ -1,9 +1,13 @@
 //! From a Produce request to the jobs of lanes, and from their outcomes to the answer.
 
-use std::time::Duration;
+use std::{mem, pin::pin, task::Poll, time::Duration};
 
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
+use futures::{
+    FutureExt, StreamExt,
+    future::{BoxFuture, join},
+    poll, stream,
+};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -46,6 +50,12 @@ const MAX_MESSAGES: usize = 256;
 #[derive(Default)]
 pub(crate) struct Pipeline {
     lanes: Lanes,
+    intake: Intake,
+}
+
+/// Turns batches into jobs.
+#[derive(Default)]
+struct Intake {
     /// Bytes decoded since other tasks had their turn.
     decoded: usize,
 }
@@ -54,6 +64,13 @@ pub(crate) struct Pipeline {
 enum Pending {
     Refused(Refusal),
     Queued { outcome: oneshot::Receiver<Result<Appended, Failed>>, log_append_time: bool },
+}
+
+/// A batch that is ready for its lane.
+struct Prepared {
+    key: Key,
+    job: Job,
+    pending: Pending,
 }
 
 impl Pipeline {
@@ -67,28 +84,44 @@ impl Pipeline {
         let deadline = Instant::now() + timeout.clamp(MIN_TIMEOUT, MAX_TIMEOUT);
         let mut found = look_up(&call, &request, deadline).await.into_iter();
         let mut topics = Vec::with_capacity(request.topic_data.len());
+        let mut jobs = Vec::new();
         for topic in request.topic_data {
             let mut partitions = Vec::with_capacity(topic.partition_data.len());
             for (data, found) in topic.partition_data.into_iter().zip(&mut found) {
                 let place = (topic.name.as_str(), data.index);
                 let batch = data.records.unwrap_or_default();
-                let pending = self.queue(&call, place, found, batch, deadline).await;
+                let mut preparing = pin!(self.intake.prepare(&call, place, found, batch, deadline));
+                let prepared = match poll!(&mut preparing) {
+                    Poll::Ready(prepared) => prepared,
+                    Poll::Pending => {
+                        // It may be waiting for the shares of the budget that the earlier batches hold.
+                        self.lanes.submit(&call, mem::take(&mut jobs));
+                        preparing.await
+                    }
+                };
+                let pending = prepared.map(|Prepared { key, job, pending }| {
+                    jobs.push((key, job));
+                    pending
+                });
                 partitions.push((data.index, pending.unwrap_or_else(Pending::Refused)));
             }
             // A copy, so that the frame is freed.
             topics.push((TopicName(StrBytes::from_string(topic.name.to_string())), partitions));
         }
+        self.lanes.submit(&call, jobs);
         answer(call, topics, deadline).boxed()
     }
+}
 
-    async fn queue(
+impl Intake {
+    async fn prepare(
         &mut self,
         call: &Call,
         (topic, index): (&str, i32),
         found: Result<Partition, Refusal>,
         batch: Bytes,
         deadline: Instant,
-    ) -> Result<Pending, Refusal> {
+    ) -> Result<Prepared, Refusal> {
         let header = match (Header::of(&batch), &found) {
             (Ok(header), _) => header,
             (Err(_), Err(refusal)) => return Err(refusal.clone()),
@@ -124,8 +157,8 @@ impl Pipeline {
             reply,
             _share: share,
         };
-        self.lanes.submit(call, Key { log, producer_id, caller: call.caller.id }, job);
-        Ok(Pending::Queued { outcome, log_append_time })
+        let pending = Pending::Queued { outcome, log_append_time };
+        Ok(Prepared { key: Key { log, producer_id }, job, pending })
     }
 
     async fn admit(
@@ -175,7 +208,22 @@ async fn look_up(
         let found = call.gateway.topics.partition(call, &request.topic_data[at].name, index);
         timeout_at(deadline, found).await.unwrap_or_else(|_| Err(timed_out()))
     };
-    stream::iter(places).map(one).buffered(LOOKUPS).collect().await
+    let mut found: Vec<Result<Partition, Refusal>> = Vec::with_capacity(places.len());
+    let mut places = places.into_iter();
+    // Lookups run concurrently only from the first one that the cache can't answer.
+    while let Some(place) = places.next() {
+        let mut lookup = pin!(one(place));
+        if let Poll::Ready(cached) = poll!(&mut lookup) {
+            found.push(cached);
+            continue;
+        }
+        let later = stream::iter(places).map(one).buffered(LOOKUPS).collect::<Vec<_>>();
+        let (first, later) = join(lookup, later).await;
+        found.push(first);
+        found.extend(later);
+        break;
+    }
+    found
 }
 
 fn timed_out() -> Refusal {
