@@ -28,6 +28,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// A pipe does not know when a batch was first sent. The sites' roles count as current for this long.
 const ROLES_VALID: Duration = Duration::from_secs(2);
 
+/// After its first few failures, a pipe pauses at most this long before it tries another node. A relayed request is as
+/// slow as the slowest of its pipes, so it would always get the longest of their random pauses.
+const SHORT_PAUSE: Duration = Duration::from_millis(10);
+const SHORT_PAUSES: u32 = 8;
+
 /// The way to the leader of a log; from [`Client::append_pipe`].
 ///
 /// A pipe has no task, stream or buffer: all pipes of a client share one stream to each node. It never retries. Use
@@ -111,12 +116,15 @@ impl AppendPipe {
     /// Call it when all attempts are answered.
     #[must_use]
     pub fn redirect(&mut self, error: &Error) -> Duration {
-        let pause = self.client.pause(self.failures, self.hints.is_new_leader(error), error);
+        let mut pause = self.client.pause(self.failures, self.hints.is_new_leader(error), error);
         self.failures = self.failures.saturating_add(1);
         // After any other error, such as a gap in the sequence, the node is the right one.
         if error.is_retryable() && self.client.pinned().is_none() {
             let target = retry::target(error);
             self.endpoint = self.client.next(&self.log, &self.endpoint, error, target);
+            if target != retry::Target::Same && self.failures <= SHORT_PAUSES {
+                pause = pause.min(SHORT_PAUSE).max(error.retry_after());
+            }
         }
         if let Err(error) = self.client.steer(&append_to(&self.log), &mut self.endpoint) {
             tracing::debug!(%error, "a pipe has no site to turn to; its next attempt reports that");

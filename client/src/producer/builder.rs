@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
-    Failure, MAX_BATCHES_IN_FLIGHT, Producer, Shared,
+    Failure, MAX_BATCHES_IN_FLIGHT, Producer, Shared, Sharing,
     driver::{Driver, MAX_AGE},
     window::Window,
 };
@@ -38,6 +38,7 @@ pub struct ProducerBuilder {
     max_batches: usize,
     target_batch_bytes: usize,
     delivery_timeout: Option<Duration>,
+    sharing: Option<Sharing>,
 }
 
 impl Client {
@@ -67,6 +68,7 @@ impl Client {
             max_batches: MAX_BATCHES_IN_FLIGHT,
             target_batch_bytes: 512 * 1024,
             delivery_timeout: Some(Duration::from_secs(120)),
+            sharing: None,
         }
     }
 }
@@ -134,6 +136,11 @@ impl ProducerBuilder {
         self.open_boxed().await
     }
 
+    /// Shares streams with the other producers that have the same trunks.
+    pub(crate) fn sharing(self, sharing: Sharing) -> Self {
+        Self { sharing: Some(sharing), ..self }
+    }
+
     fn open_boxed(self) -> BoxFuture<'static, Result<Producer>> {
         Box::pin(async move {
             if !(1..=MAX_BATCHES_IN_FLIGHT).contains(&self.max_batches) {
@@ -184,6 +191,7 @@ impl ProducerBuilder {
                     ..AppendOptions::default()
                 },
                 delivery_timeout: self.delivery_timeout.unwrap_or(MAX_AGE).min(MAX_AGE),
+                sharing: self.sharing,
                 window: Window::new(self.next_sequence, self.max_batches, self.target_batch_bytes),
                 commands,
                 acknowledged: shared.acknowledged.clone(),

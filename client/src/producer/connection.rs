@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::{
     driver::{Driver, MAX_AGE},
-    link::{Acknowledge, Event, Link, request},
+    link::{Acknowledge, Event, Link, Opening, Sender, request},
     window::{self, Verdict},
 };
 use crate::{
@@ -89,7 +89,7 @@ impl Driver {
             return Ok(());
         }
         let now = Moment::now();
-        if matches!(connection.link, Link::Opening(..) | Link::Open(..))
+        if connection.link.has_stream()
             && self.client.has_left(&self.as_call(), &connection.endpoint)
         {
             self.window.disconnected(true);
@@ -107,16 +107,15 @@ impl Driver {
             }
             self.open(connection);
         }
-        let (Link::Opening(requests, _) | Link::Open(requests, _)) = &connection.link else {
+        if !connection.link.has_stream() {
             return Ok(());
-        };
+        }
         let ack = self.client.acknowledgement();
         let timeout_ms = self.node_timeout_ms(connection);
         let first = self.window.send(now, |sequence, batch, receipt| {
             let acknowledge = Acknowledge { ack, receipt, timeout_ms };
             let request = request(&self.log, self.id, sequence, batch, &self.options, acknowledge);
-            // If the stream has ended, its next event says why, and everything is sent again.
-            let _ = requests.send(request);
+            connection.link.send(request);
         });
         if first {
             connection.alive = runtime::now();
@@ -125,13 +124,29 @@ impl Driver {
     }
 
     fn open(&self, connection: &mut Connection) {
+        // Answers keep their order, so an append that waits for copies would delay others. Silence may be
+        // caused by another log on the trunk, if a split has moved it to a group without a quorum.
+        let may_share =
+            self.client.acknowledgement() == AckLevel::Quorum && connection.silences == 0;
+        connection.link = match self.sharing.as_ref().filter(|_| may_share) {
+            Some(sharing) => {
+                Link::Shared(sharing.join(&connection.endpoint, || self.new_stream(connection)))
+            }
+            None => {
+                let (sender, opening) = self.new_stream(connection);
+                Link::Opening(sender, opening)
+            }
+        };
+        connection.alive = runtime::now();
+    }
+
+    fn new_stream(&self, connection: &Connection) -> (Sender, Opening) {
         let (sender, requests) = mpsc::unbounded_channel();
         let transport = self.client.shared.transport_to(&connection.endpoint).clone();
         let endpoint = connection.endpoint.clone();
         let timeout = window::answer_timeout(connection.silences);
         let opening = async move { transport.append_stream(&endpoint, requests, timeout).await };
-        connection.link = Link::Opening(sender, Box::pin(opening));
-        connection.alive = runtime::now();
+        (sender, Box::pin(opening))
     }
 
     pub(super) fn on_event(&mut self, connection: &mut Connection, event: Event) -> Result<()> {
@@ -176,6 +191,9 @@ impl Driver {
             Some(Answer::Ok(mut ok)) => {
                 let durable_on = std::mem::take(&mut ok.durable_on);
                 let term = ok.stamp.map(|stamp| stamp.term);
+                if let (Some(sharing), Some(stamp)) = (&mut self.sharing, ok.stamp) {
+                    sharing.group = stamp.group;
+                }
                 let acknowledged = Appended::from_wire(ok)
                     .and_then(|ok| self.window.acknowledge(answer.tag, &ok, &durable_on));
                 if let Err(error) = acknowledged {
@@ -243,6 +261,13 @@ impl Driver {
     fn lost(&mut self, connection: &mut Connection, error: Error, delivered: bool) -> Result<()> {
         tracing::debug!(log = self.log, endpoint = %connection.endpoint, %error, "an append stream broke");
         self.window.disconnected(delivered);
+        // The cause may be the stream or its token, unless the node has only refused this log.
+        let is_about_log = error.is_from_node() && error.kind() != ErrorKind::NotAuthenticated;
+        if let Link::Shared(branch) = &connection.link
+            && !is_about_log
+        {
+            branch.retire();
+        }
         let error = self.review(error);
         let spent = self.window.oldest().map(|at| at.elapsed()).unwrap_or_default();
         if !error.is_retryable()
@@ -278,14 +303,12 @@ impl Driver {
     pub(super) fn next_timer(&self, connection: &Connection) -> (Instant, Timer) {
         let due = self.window.oldest().map(|at| at + self.delivery_timeout);
         let delivery = due.map(|due| (due.max(connection.delivery_postponed), Timer::Delivery));
-        let quiet = match (&connection.link, self.window.is_idle()) {
-            (Link::Open(..) | Link::Opening(..), true) => {
-                Some((connection.alive + IDLE, Timer::Idle))
-            }
-            (Link::Open(..) | Link::Opening(..), false) => {
+        let quiet = match (connection.link.has_stream(), self.window.is_idle()) {
+            (true, true) => Some((connection.alive + IDLE, Timer::Idle)),
+            (true, false) => {
                 Some((connection.alive + self.answer_timeout(connection), Timer::Silence))
             }
-            (Link::Idle | Link::Pausing(_), _) => None,
+            (false, _) => None,
         };
         let far = (runtime::now() + MAX_AGE, Timer::Nothing);
         [delivery, quiet].into_iter().flatten().fold(far, |a, b| if b.0 < a.0 { b } else { a })
@@ -309,6 +332,14 @@ impl Driver {
                 Ok(())
             }
             Timer::Silence => {
+                // The node is still answering the batches that are ahead on the trunk.
+                if let Link::Shared(branch) = &connection.link
+                    && let Some(answered) = branch.last_answer()
+                    && answered > connection.alive
+                {
+                    connection.alive = answered;
+                    return Ok(());
+                }
                 let silence = self.answer_timeout(connection);
                 if let Some(later) = self.postponed(connection, silence) {
                     connection.alive = later - silence;

@@ -8,7 +8,7 @@ use std::{
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    Failure,
+    Failure, Sharing,
     connection::Connection,
     link::{Event, Link},
     window::{self, Submission, Window},
@@ -54,6 +54,7 @@ pub(super) struct Driver {
     /// Epoch and incarnation. The producer's sequence is added for each batch.
     pub(super) options: AppendOptions,
     pub(super) delivery_timeout: Duration,
+    pub(super) sharing: Option<Sharing>,
     pub(super) window: Window,
     pub(super) commands: mpsc::UnboundedReceiver<Command>,
     pub(super) acknowledged: Arc<AtomicU64>,
@@ -132,7 +133,7 @@ impl Driver {
         let mut quiet = 0;
         for _ in 0..TURNS {
             let before = (self.window.answered(), self.window.submitted());
-            while let Link::Open(..) = connection.link
+            while let Link::Open(..) | Link::Shared(_) = connection.link
                 && let Some(event) = runtime::at_once(connection.link.event())
             {
                 self.on_event(connection, event)?;

@@ -4,6 +4,7 @@ use futures::{StreamExt, future::BoxFuture};
 use quorate_proto::v1 as wire;
 use tokio::sync::mpsc;
 
+use super::trunk::Branch;
 use crate::{
     append::{AckLevel, AppendOptions},
     batch::Batch,
@@ -20,13 +21,17 @@ pub(super) enum Link {
     /// It broke. The next attempt is at this time.
     Pausing(Instant),
     /// It is being opened. Requests can be sent already.
-    Opening(Sender, BoxFuture<'static, Result<Answers<wire::AppendStreamResponse>>>),
+    Opening(Sender, Opening),
     Open(Sender, Answers<wire::AppendStreamResponse>),
+    /// Other producers use it too.
+    Shared(Branch),
 }
+
+pub(super) type Opening = BoxFuture<'static, Result<Answers<wire::AppendStreamResponse>>>;
 
 pub(super) type Sender = mpsc::UnboundedSender<wire::AppendStreamRequest>;
 
-#[expect(clippy::large_enum_variant, reason = "made and matched at once, never stored")]
+#[expect(clippy::large_enum_variant, reason = "almost all events are answers")]
 pub(super) enum Event {
     Paused,
     Opened(Result<Answers<wire::AppendStreamResponse>>),
@@ -35,6 +40,19 @@ pub(super) enum Event {
 }
 
 impl Link {
+    pub(super) fn has_stream(&self) -> bool {
+        !matches!(self, Self::Idle | Self::Pausing(_))
+    }
+
+    /// If the stream has ended, its next event says why, and everything is sent again.
+    pub(super) fn send(&self, request: wire::AppendStreamRequest) {
+        match self {
+            Self::Opening(requests, _) | Self::Open(requests, _) => drop(requests.send(request)),
+            Self::Shared(branch) => branch.send(request),
+            Self::Idle | Self::Pausing(_) => unreachable!("only a link with a stream sends"),
+        }
+    }
+
     /// Waits for the next event. Cancel safe.
     pub(super) async fn event(&mut self) -> Event {
         match self {
@@ -45,6 +63,7 @@ impl Link {
             }
             Self::Opening(_, opening) => Event::Opened(opening.await),
             Self::Open(_, answers) => Event::Answer(answers.next().await),
+            Self::Shared(branch) => branch.event().await,
         }
     }
 }

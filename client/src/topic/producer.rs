@@ -1,4 +1,4 @@
-//! Producing by key: one ordinary producer for each partition.
+//! Producing by key: one ordinary producer for each partition. Those of a group share a stream.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,10 @@ use tokio::sync::OnceCell;
 use super::{REFRESH_INTERVAL, Topic, TopicError, partition_for};
 use crate::{
     AppendTicket, Batch, BatchBuilder, Client, Effect, Error, ErrorKind, IntoBatch, Producer,
-    Record, Result, batch::Records, runtime,
+    Record, Result,
+    batch::Records,
+    producer::{Sharing, Trunks},
+    runtime,
 };
 
 /// The bytes in flight are divided among the partitions, within these limits for each.
@@ -79,6 +82,7 @@ struct State {
 pub struct TopicProducer {
     client: Client,
     state: Arc<Mutex<State>>,
+    trunks: Trunks,
 }
 
 impl Client {
@@ -93,7 +97,7 @@ impl Client {
         let state = State { topic, producers: BTreeMap::new(), turn, closed: false };
         let state = Arc::new(Mutex::new(state));
         runtime::spawn(follow_growth(self.detached(), Arc::downgrade(&state)));
-        Ok(TopicProducer { client: self.clone(), state })
+        Ok(TopicProducer { client: self.clone(), state, trunks: Trunks::default() })
     }
 }
 
@@ -178,7 +182,8 @@ impl TopicProducer {
             let producer = self.client.producer(&log.name).incarnation(log.incarnation);
             let producer =
                 producer.max_bytes_in_flight(share.clamp(MIN_PARTITION_BYTES, MAX_PARTITION_BYTES));
-            producer.open().await
+            let sharing = Sharing { trunks: self.trunks.clone(), group: log.group };
+            producer.sharing(sharing).open().await
         };
         let producer = cell.get_or_try_init(open).await?;
         if lock(&self.state).closed {

@@ -25,9 +25,9 @@ pub(crate) async fn produce(
     let (client_id, message) = request.decode::<ProduceRequest>()?;
     let (reply, is_answered) = (request.reply(), message.acks != 0);
     drop(request);
-    let appended = tokio::spawn(pipeline.submit(Call { client_id, ..call }, message).await);
+    let appended = pipeline.submit(Call { client_id, ..call }, message).await;
     Ok(Box::pin(async move {
-        let answer = appended.await.map_err(|_| Closed::Gone)?;
+        let answer = appended.await;
         match is_answered {
             true => reply.encode(&answer),
             false => check_unanswered(&answer).map(|()| Bytes::new()),
