@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::{collection::vec, option, prelude::*};
 use quorate_state_machine::{
-    batch::{RecordRef, encode},
+    batch::{Packed, Packing, RecordRef, encode},
     clock::Tenure,
     command::{
         AppendPart, Command, CreateLog, DeleteLog, EndProducer, Fence, MarkDigest, RaiseLevel,
@@ -203,14 +203,16 @@ proptest! {
 
 #[test]
 fn the_largest_overheads_are_as_stated() {
+    // One record with only a timestamp.
+    let plain = Bytes::from_static(&[0x0a, 2, 0x28, 1]);
+    let batch = Batch::validate(plain.clone(), None).expect("it is valid");
     let part = AppendPart {
         log: LogName::new(&"n".repeat(MAX_LOG_NAME_BYTES)).expect("the longest name"),
         expected_offset: Some(Offset(u64::MAX)),
         writer_epoch: Some(WriterEpoch(u64::MAX)),
         producer: Some((ProducerId([0xff; 16]), Sequence(SEQUENCES - 1))),
         incarnation: Some(Incarnation(u64::MAX)),
-        // One record with only a timestamp.
-        batch: Batch::validate(Bytes::from_static(&[0x0a, 2, 0x28, 1]), None).expect("it is valid"),
+        batch: batch.packed_as(Packed::new(Packing::Kafka, plain, 4)).sent_as(Some(3)),
         keys: None,
         counting: Some(Counting { epoch: u32::MAX, may_resume: true }),
     };

@@ -13,6 +13,7 @@ mod handover;
 mod mirror_contact;
 mod mirrored_topics;
 mod mirrors;
+mod packed;
 mod producers;
 mod properties;
 mod prost_agreement;

@@ -65,7 +65,8 @@ fn play(site: &mut Site, steps: &[Step], value: &[u8]) {
                 });
                 let bytes = RecordBatch { records: records.collect() }.encode_to_vec();
                 let mut command = append(None, None);
-                command.parts[0].batch = Batch::validate(bytes.into(), None).unwrap();
+                command.parts[0].batch =
+                    Batch::validate(bytes.into(), None).unwrap().sent_as(Some(9));
                 site.ok(command);
             }
             Step::Keep(records) => {
@@ -96,7 +97,8 @@ fn difference(old: &Site, new: &Site, fork: Offset) -> LogUpdate {
     update.continues = Some(old.log().shown());
     update.reshape.cut_at = Some(fork);
     for stored in batches(new, fork.min(old.log().start_offset)).into_iter().rev() {
-        let batch = Batch::validate(stored.plain().unwrap(), None).unwrap();
+        let batch =
+            Batch::validate(stored.plain().unwrap(), None).unwrap().sent_as(stored.sent_bytes);
         let copied =
             CopiedBatch::new(stored.first_offset, stored.timestamp, None, None, None, &batch);
         update.reshape.earlier.push(copied);
@@ -122,6 +124,7 @@ fn assert_alike(old: &Site, new: &Site) {
         (
             log.start_offset..log.next_offset,
             log.stored_bytes,
+            log.sent_bytes.unwrap_or(log.stored_bytes),
             totals,
             by_time,
             rows,

@@ -2,7 +2,7 @@
 
 mod contract;
 mod forks;
-mod site;
+pub(crate) mod site;
 
 use quorate_state_machine::{
     command::*,

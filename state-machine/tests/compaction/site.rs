@@ -138,7 +138,8 @@ impl Site {
         let reader = self.group.state.reader().unwrap();
         let batches = reader.batches(log.incarnation, from, log.next_offset, usize::MAX).unwrap();
         let copied = |stored: StoredBatch| {
-            let batch = Batch::validate(stored.plain().unwrap(), None).unwrap();
+            let batch =
+                Batch::validate(stored.plain().unwrap(), None).unwrap().sent_as(stored.sent_bytes);
             CopiedBatch::new(stored.first_offset, stored.timestamp, None, None, None, &batch)
         };
         let source = SourceLog {

@@ -7,6 +7,7 @@ mod damage;
 mod divergence;
 mod escalation;
 mod model;
+mod packings;
 mod reads;
 mod replicas;
 mod retention;

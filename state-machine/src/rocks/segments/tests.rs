@@ -2,6 +2,7 @@
 
 pub(super) mod copying;
 mod cuts;
+mod packed;
 
 use std::{
     fs::{self, File},
