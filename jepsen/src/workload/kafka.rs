@@ -25,8 +25,8 @@ use crate::{
 /// The logs of the topic's partitions. The first one has the topic's name.
 pub const PARTITIONS: [&str; 6] = ["topic", "topic/1", "topic/2", "topic/3", "topic/4", "topic/5"];
 
-/// Less than a large batch, so that the gateway refuses each of those.
-const MAX_MESSAGE_BYTES: usize = 16 << 10;
+/// Less than a large batch of random letters with any codec, so that the gateway refuses each of those.
+const MAX_MESSAGE_BYTES: usize = 10 << 10;
 
 /// The consumer group, while it runs.
 #[derive(Debug)]

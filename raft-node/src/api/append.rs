@@ -1,10 +1,8 @@
 //! `Append` and `AppendMulti`: validation and answers.
 
-use bytes::Bytes;
-use prost::Message;
 use quorate_proto::v1::{
     Ack, AppendMultiRequest, AppendMultiResponse, AppendPart as WirePart, AppendRequest,
-    AppendResponse, AppendedPart, Effect, Producer, Record, RecordBatch,
+    AppendResponse, AppendedPart, Effect, Producer,
 };
 use quorate_state_machine::{
     command::{Append, AppendPart},
@@ -21,31 +19,38 @@ use super::{
     context::{Context, Deadline},
     copies, cursors,
     errors::ApiError,
+    intake::{self, Intake, Sent},
     levels, receipts, tables,
 };
 use crate::runtime;
 
-/// Checks the only part of an append.
-pub(super) fn part(
+/// Checks the only part of an append. The caller submits it without waiting for anything else,
+/// because an unpacked batch counts against no limit in between.
+pub(super) async fn part(
     context: &Context,
     wire: WirePart,
-) -> impl Future<Output = Result<(GroupId, AppendPart), ApiError>> {
-    any_part(context, wire, false)
+) -> Result<(GroupId, AppendPart), ApiError> {
+    let _reserved = intake::reserve(context, &wire.packed)?;
+    any_part(context, wire, false).await
 }
 
-/// Checks one part of an append, in one pass over the batch (count and CRC32C) and without a copy.
+/// Checks one part of an append. The caller has reserved the memory for unpacking it.
 async fn any_part(
     context: &Context,
-    wire: WirePart,
+    mut wire: WirePart,
     is_guard: bool,
 ) -> Result<(GroupId, AppendPart), ApiError> {
     let (log, group) = context.locate(&wire.log)?;
-    let conditions = wire.conditions.unwrap_or_default();
+    let conditions = wire.conditions.take().unwrap_or_default();
     let (producer, counting) = conditions.producer.map(producer).transpose()?.unzip();
     let counting = counting.flatten();
     let (batch, level) = match is_guard {
         true => (Batch::empty(), FormatLevel::FIRST),
-        false => batch_of(wire.batch, wire.batch_crc32c, wire.records)?,
+        false => {
+            let intake = Intake { context, group };
+            let for_table = conditions.table || !conditions.keys.is_empty();
+            intake.check(Sent::appended(wire)?, || !for_table && intake.may_pack(&log))?
+        }
     };
     let (level, what) = match level {
         FormatLevel::SAFEGUARDS => (level, "a time to live"),
@@ -93,22 +98,6 @@ pub(super) fn producer_id(bytes: &[u8]) -> Result<ProducerId, ApiError> {
     let wrong =
         |_| ApiError::invalid(format!("a producer id must have 16 bytes, not {}", bytes.len()));
     bytes.try_into().map(ProducerId).map_err(wrong)
-}
-
-/// The batch as the client encoded it, or one encoded here from plain records.
-fn batch_of(
-    encoded: Bytes,
-    crc32c: Option<u32>,
-    records: Vec<Record>,
-) -> Result<(Batch, FormatLevel), ApiError> {
-    match (encoded.is_empty(), records.is_empty()) {
-        (false, true) => Ok(Batch::check(encoded, crc32c)?),
-        (true, false) => Ok(Batch::check(RecordBatch { records }.encode_to_vec().into(), None)?),
-        (true, true) => Err(ApiError::invalid("the append has no record; it needs at least one")),
-        (false, false) => Err(ApiError::invalid(
-            "the append has both `batch` and `records`; set only one of them",
-        )),
-    }
 }
 
 fn appended(a: &Appended) -> AppendedPart {
@@ -178,13 +167,7 @@ pub(super) fn response(
 ) -> AppendResponse {
     let part = parts.first().expect("one answer per part");
     let (position, stamp) = context.receipt(group, outcome, part.incarnation);
-    AppendResponse {
-        part: Some(appended(part)),
-        position,
-        stamp,
-        durable_on,
-        accepts_packed: false,
-    }
+    AppendResponse { part: Some(appended(part)), position, stamp, durable_on, accepts_packed: true }
 }
 
 /// A planted fault: the leader checks the condition before it proposes the append.
@@ -216,7 +199,7 @@ pub(super) async fn append(
     if planted::is("expected_offset_by_leader") {
         expected_offset_by_leader(context, group, &part)?;
     }
-    let (bytes, started) = (part.batch.bytes.len(), runtime::now());
+    let (bytes, started) = (part.batch.body.plain_len(), runtime::now());
     #[cfg(feature = "planted")]
     if planted::is("batch_split_on_retry")
         && let Some(done) =
@@ -244,6 +227,7 @@ pub(super) async fn append_multi(
     let mut home: Option<(LogName, GroupId)> = None;
     let mut bytes = 0;
     let has_records = !request.parts.iter().all(tables::is_guard);
+    let reserved = intake::reserve(context, request.parts.iter().flat_map(|part| &part.packed))?;
     for wire in request.parts {
         let is_guard = has_records && tables::is_guard(&wire);
         let (group, part) = any_part(context, wire, is_guard).await?;
@@ -257,13 +241,14 @@ pub(super) async fn append_multi(
             Some(_) => {}
             None => home = Some((part.log.clone(), group)),
         }
-        bytes += part.batch.bytes.len();
+        bytes += part.batch.body.plain_len();
         parts.push(part);
     }
     limits::check_entry_bytes(bytes + parts.iter().map(tables::condition_bytes).sum::<usize>())?;
     let (_, group) =
         home.ok_or_else(|| ApiError::invalid("the append has no parts; it needs at least one"))?;
     let acks = cursors::acks(context, group, &parts, request.acknowledgements).await?;
+    drop(reserved);
     let command = Append { parts, acks };
     let started = runtime::now();
     let done = context.execute(group, caller.asks(command), deadline).await;
@@ -272,5 +257,5 @@ pub(super) async fn append_multi(
     let (position, stamp) = context.receipt(group, &outcome, Incarnation(0));
     let durable_on = acknowledge.reached(context, group, &outcome, deadline).await?;
     let parts = parts.iter().map(appended).collect();
-    Ok(AppendMultiResponse { parts, position, stamp, durable_on, accepts_packed: false })
+    Ok(AppendMultiResponse { parts, position, stamp, durable_on, accepts_packed: true })
 }

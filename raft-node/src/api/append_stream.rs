@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{connections::Backlog, runtime, write::proposer};
 
-/// Unanswered bytes of one stream.
+/// Unanswered bytes of one stream. Batches count with their plain size, as in admission.
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 
 /// What each request costs in the window in addition to its payload: this limits the number of
@@ -103,7 +103,10 @@ async fn accept(
     let window = Arc::new(Semaphore::new(WINDOW_BYTES));
     while let Some(request) = poll_fn(|waker| requests.poll_next(waker)).await {
         let tag = request.tag;
-        let cost = (prost::Message::encoded_len(&request) + OVERHEAD_BYTES).min(WINDOW_BYTES);
+        let part = request.append.as_ref().and_then(|append| append.part.as_ref());
+        let saved = part.map_or(0, |part| part.saved_bytes());
+        let cost =
+            (prost::Message::encoded_len(&request) + saved + OVERHEAD_BYTES).min(WINDOW_BYTES);
         let cost = u32::try_from(cost).expect("the window is below 4 GiB");
         let permit = match window.clone().try_acquire_many_owned(cost) {
             Ok(permit) => permit,
@@ -141,7 +144,7 @@ async fn submit(
     let acknowledge = Acknowledge { ack: copies::level(append.ack)?, receipt: append.receipt };
     let wire = append.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;
     let (group, part) = append::part(context, wire).await?;
-    let (bytes, started) = (part.batch.bytes.len(), runtime::now());
+    let (bytes, started) = (part.batch.body.plain_len(), runtime::now());
     let rules = GroupRules::of(context, group);
     let receiver = context.submit(group, caller.asks(Append::one(part)))?;
     let deadline = match append.timeout_ms {

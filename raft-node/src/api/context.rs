@@ -324,11 +324,13 @@ impl Context {
         }
         self.access.charge(self, &command)?;
         disk_space::check(&self.disk, replica.group(), &command)?;
-        let permit: Permit = self
-            .admission
-            .admit(command.encoded_len())
-            .inspect_err(|_| self.metrics.admission_refused())?;
+        let permit = self.admit(command.plain_len())?;
         Ok(replica.proposer.submit(command, permit))
+    }
+
+    /// Takes a share of the bytes that may be in flight. Batches count with their plain size.
+    pub(super) fn admit(&self, bytes: usize) -> Result<Permit, ApiError> {
+        Ok(self.admission.admit(bytes).inspect_err(|_| self.metrics.admission_refused())?)
     }
 
     /// Submits a command and waits for its outcome. If the deadline passes first, the effect is

@@ -1,9 +1,7 @@
 //! Which commands a leader accepts while disks are full.
 
 use quorate_proto::v1::ErrorKind;
-use quorate_state_machine::{
-    batch::only_deletes, command::Command, limits::REMOVAL_KEY_BYTES, types::LogName,
-};
+use quorate_state_machine::{command::Command, limits::REMOVAL_KEY_BYTES, types::LogName};
 
 use super::errors::ApiError;
 use crate::{raft::group::Group, write::admission::DiskAdmission};
@@ -53,12 +51,12 @@ fn needs_disk_space(command: &Command) -> bool {
 fn deletes_from(command: &Command) -> Option<Vec<&LogName>> {
     match command {
         Command::Append(parts) | Command::Step { parts, .. } => {
-            parts.iter().map(|part| only_deletes(&part.batch.bytes).then_some(&part.log)).collect()
+            parts.iter().map(|part| part.batch.body.only_deletes().then_some(&part.log)).collect()
         }
         Command::MirrorLogs(mirror) => {
             let updates = mirror.logs.iter().filter(|log| !log.batches.is_empty());
             let names = updates.map(|log| {
-                log.batches.iter().all(|copied| only_deletes(&copied.batch())).then_some(&log.name)
+                log.batches.iter().all(|copied| copied.body().only_deletes()).then_some(&log.name)
             });
             names.collect()
         }

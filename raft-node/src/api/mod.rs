@@ -7,6 +7,7 @@
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
+//! - `intake`: checks, unpacks and packs the batches of appends and copies.
 //! - `topic_shares`: what `recent` reports about topics and Kafka gateways.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `assignments`: which worker should claim a partition; `rosters`: the workers that have asked.
@@ -34,6 +35,7 @@ pub mod drain;
 pub mod errors;
 pub mod forward;
 pub mod health;
+mod intake;
 pub mod join;
 mod levels;
 pub mod links;

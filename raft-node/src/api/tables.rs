@@ -55,7 +55,7 @@ pub(super) async fn needs_level_of(
 /// Whether a part has only conditions.
 pub(super) fn is_guard(part: &wire::AppendPart) -> bool {
     let has_conditions = part.conditions.as_ref().is_some_and(|all| !all.keys.is_empty());
-    has_conditions && part.batch.is_empty() && part.records.is_empty()
+    has_conditions && part.batch.is_empty() && part.packed.is_none() && part.records.is_empty()
 }
 
 pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {

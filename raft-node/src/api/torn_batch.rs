@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use quorate_state_machine::{
-    batch::{self, RecordRef},
+    batch::{self, Body, RecordRef},
     command::{Append, AppendPart},
     outcome::{Appended, Outcome},
     types::{Batch, GroupId, ProducerId, Sequence},
@@ -57,7 +57,11 @@ pub(super) async fn append(
 }
 
 fn halves(whole: &Batch) -> Result<(Batch, Batch), ApiError> {
-    let records = batch::records(&whole.bytes).collect::<Result<Vec<_>, _>>()?;
+    let bytes = match &whole.body {
+        Body::Plain(plain) => plain.clone(),
+        Body::Packed(packed) => packed.unpack().expect("the batch was checked"),
+    };
+    let records = batch::records(&bytes).collect::<Result<Vec<_>, _>>()?;
     let half = |records: &[batch::RecordView<'_>]| {
         let plain = records.iter().map(|r| RecordRef {
             value: r.value,

@@ -385,7 +385,7 @@ impl Access {
         }
         let table = self.table(context)?;
         let quotas = table.principals.get(principal).map(|p| p.quotas).unwrap_or_default();
-        self.spent.charge(principal, quotas, command.encoded_len(), self.clock.boot())
+        self.spent.charge(principal, quotas, command.plain_len(), self.clock.boot())
     }
 
     /// Whether a caller may read this log; for lists, which leave out the others.

@@ -30,7 +30,7 @@ use super::{
     ties,
 };
 use crate::{
-    api::{errors::ApiError, logs},
+    api::{errors::ApiError, logs, read::Packings},
     raft::touched::Journal,
 };
 
@@ -42,6 +42,7 @@ pub(super) struct Known {
     group: GroupId,
     patterns: Vec<Logs>,
     excluded: Vec<Logs>,
+    packings: Packings,
     logs: BTreeMap<LogName, KnownState>,
     /// The caller is a link's runner.
     for_link: bool,
@@ -81,6 +82,7 @@ impl Known {
             follows_forks,
             key_bytes: 0,
             excluded: Vec::new(),
+            packings: Packings::NONE,
             journal,
             logs: BTreeMap::new(),
             applied: None,
@@ -89,6 +91,10 @@ impl Known {
 
     pub(super) fn excluding(self, excluded: Vec<Logs>) -> Self {
         Self { excluded, ..self }
+    }
+
+    pub(super) fn accepting(self, packings: Packings) -> Self {
+        Self { packings, ..self }
     }
 
     fn matches(&self, name: &LogName) -> bool {
@@ -246,7 +252,8 @@ impl Cut<'_> {
                 response.end = self.end.take();
                 break;
             };
-            bytes += change.encoded_len();
+            let saved: usize = change.batches.iter().map(|batch| batch.saved_bytes()).sum();
+            bytes += change.encoded_len() + saved;
             response.changes.push(change);
         }
         Ok(Some(response))
@@ -258,7 +265,7 @@ impl Cut<'_> {
                 return Ok(Some(change));
             }
             if let Some(rest) = &mut self.rest
-                && let Some(change) = rest.next_change(self.view, read)?
+                && let Some(change) = rest.next_change(self.view, read, self.known.packings)?
             {
                 return Ok(Some(change));
             }

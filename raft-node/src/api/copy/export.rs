@@ -132,7 +132,8 @@ impl Export {
         let journal = replica.group().recent().journal();
         let mut known =
             Known::new(group, patterns(&open)?, link.is_some(), open.follows_forks, journal)
-                .excluding(excluded(&open)?);
+                .excluding(excluded(&open)?)
+                .accepting(read::Packings::of(&open.packings));
         let opened = self.open(&open, link.as_ref()).await?;
         let layout = opened.layout();
         self.send(&open, ExportResponse { opened: Some(opened), ..Default::default() }).await?;

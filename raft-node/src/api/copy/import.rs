@@ -1,8 +1,9 @@
 //! `Copy`: validation, and the order of a stream's requests.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{StreamExt, stream::BoxStream};
+use parking_lot::Mutex;
 use prost::Message;
 use quorate_proto::{
     copy::v1::{self as wire, CopyRequest, CopyResponse},
@@ -15,7 +16,7 @@ use quorate_state_machine::{
     limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES},
     lineage::Lineage,
     table::Rows,
-    types::{Batch, GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
+    types::{GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
 };
 use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
@@ -28,13 +29,22 @@ use crate::{
         context::{Context, Deadline, accept},
         cursors::at_most,
         errors::ApiError,
+        intake::{self, Intake, Sent},
         levels, read, retention, tables,
     },
-    write::proposer::Answer,
+    write::{admission::Permit, proposer::Answer},
 };
 
 /// Requests of one stream that may be in flight. The node's admission bounds their bytes.
 const IN_FLIGHT: usize = 16;
+
+/// One stream of requests.
+struct Import {
+    context: Arc<Context>,
+    credentials: Credentials,
+    /// The logs of the previous request that are not tables. That request may not be applied yet.
+    packable: Mutex<BTreeSet<u64>>,
+}
 
 /// Requests are submitted one after another, and answered in the same order. The first error ends the stream. Later
 /// requests may have been submitted by then, which is harmless: apply refuses those that depend on the failed one.
@@ -44,12 +54,13 @@ pub(super) fn serve(
     requests: Streaming<CopyRequest>,
 ) -> BoxStream<'static, Result<CopyResponse, Status>> {
     let requests = requests.take_until(context.stop.clone().cancelled_owned());
-    let caller = Arc::new((context.clone(), credentials));
+    let import =
+        Arc::new(Import { context: context.clone(), credentials, packable: Mutex::default() });
     let submitted = requests.then(move |request| {
-        let caller = caller.clone();
+        let import = import.clone();
         async move {
             let request = request.map_err(|status| ApiError::unread(&status))?;
-            submit(&caller.0, &caller.1, request).await
+            submit(&import, request).await
         }
     });
     let answers = submitted.map(move |submitted| {
@@ -59,30 +70,33 @@ pub(super) fn serve(
             let answer = accept(&context, group, receiver, |_| Some(()));
             let (outcome, ()) =
                 Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
-            Ok(CopyResponse { log_index: outcome.at.index.0, accepts_packed: false })
+            Ok(CopyResponse { log_index: outcome.at.index.0, accepts_packed: true })
         }
     });
     answers.buffered(IN_FLIGHT).boxed()
 }
 
 async fn submit(
-    context: &Context,
-    credentials: &Credentials,
+    import: &Import,
     request: CopyRequest,
 ) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
+    let Import { context, credentials, packable } = import;
     let caller = context
         .access
         .admit(context, credentials, &request, Deadline::default_for_streams())
         .await?;
-    check_size(request.encoded_len(), MAX_COPY_BYTES)?;
+    let saved: usize = batches_in(&request).map(StoredBatch::saved_bytes).sum();
+    let plain_bytes = request.encoded_len() + saved;
+    check_size(plain_bytes, MAX_COPY_BYTES)?;
+    let reserved = intake::reserve(context, batches_in(&request).flat_map(|batch| &batch.packed))?;
     if let Some(wire) = request.mirror {
         if !request.logs.is_empty() {
             return Err(ApiError::invalid("a request has `logs` or `mirror`, not both"));
         }
         let new_ties = ties::missing(context, &wire)?;
-        let (group, command) = mirror::command(context, wire)?;
+        let (group, command) = intake::run_codec(plain_bytes, || mirror::command(context, wire))?;
         let level = command.level();
-        let submitted = propose(context, group, caller.asks(command), level).await?;
+        let submitted = propose(context, group, caller.asks(command), level, reserved).await?;
         // They follow the command that may create their logs. Each update of a log repeats its ties,
         // so nothing waits for them.
         for command in new_ties {
@@ -93,7 +107,9 @@ async fn submit(
         return Ok(submitted);
     }
     let group = one_group(context, request.logs.iter().map(|log| log.name.as_str()))?;
-    let mut logs: Vec<_> = request.logs.into_iter().map(log_copy).collect::<Result<_, _>>()?;
+    let mut logs = intake::run_codec(plain_bytes, || {
+        log_copies(Intake { context, group }, request.logs, &mut packable.lock())
+    })?;
     if !past::keeps_lineages(context, group).await? {
         for log in &mut logs {
             log.begin.iter_mut().for_each(|begin| begin.trimmed_on_request = None);
@@ -102,7 +118,14 @@ async fn submit(
     }
     let command = CopyLogs { logs };
     let level = command.level();
-    propose(context, group, caller.asks(command), level).await
+    propose(context, group, caller.asks(command), level, reserved).await
+}
+
+fn batches_in(request: &CopyRequest) -> impl Iterator<Item = &StoredBatch> {
+    let updates = request.mirror.iter().flat_map(|mirror| &mirror.logs);
+    let mirrored = updates
+        .flat_map(|log| log.refill.iter().flat_map(|refill| &refill.earlier).chain(&log.batches));
+    request.logs.iter().flat_map(|log| &log.batches).chain(mirrored)
 }
 
 async fn propose<A>(
@@ -110,6 +133,7 @@ async fn propose<A>(
     group: GroupId,
     command: Authorized<A>,
     level: FormatLevel,
+    reserved: Option<Permit>,
 ) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
     // Tiny batches take more space in an entry than on the wire.
     check_size(Command::encoded_len(&command.command), MAX_MULTI_BYTES)?;
@@ -121,6 +145,7 @@ async fn propose<A>(
         _ => "a copy of a log that Kafka clients use",
     };
     levels::needs(context, group, level, what).await?;
+    drop(reserved);
     Ok((group, context.submit(group, command)?))
 }
 
@@ -149,16 +174,33 @@ pub(super) fn one_group<'a>(
 }
 
 /// Apply refuses incarnations, epochs and claim numbers that are out of range.
-fn log_copy(wire: wire::LogCopy) -> Result<LogCopy, ApiError> {
-    Ok(LogCopy {
-        name: LogName::new(&wire.name)?,
-        incarnation: Incarnation(wire.incarnation),
-        begin: wire.begin.map(begin).transpose()?,
-        rows: rows(wire.rows)?,
-        batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
-        cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
-        finish: wire.finish.map(finish).transpose()?,
-    })
+fn log_copies(
+    intake: Intake<'_>,
+    logs: Vec<wire::LogCopy>,
+    packable: &mut BTreeSet<u64>,
+) -> Result<Vec<LogCopy>, ApiError> {
+    let earlier = std::mem::take(packable);
+    let mut copies = Vec::with_capacity(logs.len());
+    for wire in logs {
+        let name = LogName::new(&wire.name)?;
+        let may_pack = match &wire.begin {
+            Some(begin) => begin.table.is_none(),
+            None => earlier.contains(&wire.incarnation) || intake.may_pack(&name),
+        };
+        if may_pack {
+            packable.insert(wire.incarnation);
+        }
+        copies.push(LogCopy {
+            name,
+            incarnation: Incarnation(wire.incarnation),
+            begin: wire.begin.map(begin).transpose()?,
+            rows: rows(wire.rows)?,
+            batches: batches(intake, wire.batches, may_pack)?,
+            cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
+            finish: wire.finish.map(finish).transpose()?,
+        });
+    }
+    Ok(copies)
 }
 
 fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
@@ -185,8 +227,16 @@ pub(super) fn rows(wire: Option<wire::Rows>) -> Result<Rows, ApiError> {
     })
 }
 
-pub(super) fn batch(wire: StoredBatch) -> Result<CopiedBatch, ApiError> {
-    let batch = Batch::validate(wire.batch, Some(wire.batch_crc32c))?;
+pub(super) fn batches(
+    intake: Intake<'_>,
+    wire: Vec<StoredBatch>,
+    may_pack: bool,
+) -> Result<Vec<CopiedBatch>, ApiError> {
+    wire.into_iter().map(|stored| batch(intake, stored, may_pack)).collect()
+}
+
+fn batch(intake: Intake<'_>, wire: StoredBatch, may_pack: bool) -> Result<CopiedBatch, ApiError> {
+    let (batch, _) = intake.check(Sent::copied(&wire)?, || may_pack)?;
     if batch.count != wire.count {
         return Err(ApiError::invalid(format!(
             "the batch at offset {} has {} records, not {} as stated",

@@ -13,12 +13,12 @@ use quorate_state_machine::{
 
 use super::{
     cursors, handover,
-    import::{batch, one_group, rows},
+    import::{batches, one_group, rows},
     past,
 };
 use crate::api::{
-    attributes, context::Context, cursors::at_most, errors::ApiError, links, read, retention,
-    tables,
+    attributes, context::Context, cursors::at_most, errors::ApiError, intake::Intake, links, read,
+    retention, tables,
 };
 
 /// Apply refuses epochs and claim numbers that are out of range.
@@ -43,30 +43,42 @@ pub(super) fn command(
         logs: wire
             .logs
             .into_iter()
-            .map(|log| update(log, &wire.link, level))
+            .map(|log| update(Intake { context, group }, log, &wire.link, level))
             .collect::<Result<_, _>>()?,
     };
     Ok((group, command))
 }
 
-fn update(wire: wire::LogUpdate, link: &str, level: FormatLevel) -> Result<LogUpdate, ApiError> {
+fn update(
+    intake: Intake<'_>,
+    wire: wire::LogUpdate,
+    link: &str,
+    level: FormatLevel,
+) -> Result<LogUpdate, ApiError> {
     let handover = handover::of(&wire, level)?;
     let deleted = wire.deleted_cursors.iter().map(|name| CursorName::new(name));
+    let info = wire.state.as_ref().and_then(|state| state.info.as_ref());
+    let may_pack = info.is_some_and(|info| info.table.is_none());
     Ok(LogUpdate {
         name: LogName::new(&wire.name)?,
         source: wire.state.map(|state| source(state, handover, link, level)).transpose()?,
         continues: wire.continues.map(Incarnation),
         rows: rows(wire.rows)?,
-        batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
+        batches: batches(intake, wire.batches, may_pack)?,
         reset_cursors: wire.reset_cursors,
         cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
         deleted_cursors: deleted.collect::<Result<_, _>>()?,
         partial: wire.partial,
-        reshape: reshape(wire.cut_at, wire.refill.unwrap_or_default())?,
+        reshape: reshape(intake, wire.cut_at, wire.refill.unwrap_or_default(), may_pack)?,
     })
 }
 
-fn reshape(cut_at: Option<u64>, refill: wire::Refill) -> Result<Reshape, ApiError> {
+fn reshape(
+    intake: Intake<'_>,
+    cut_at: Option<u64>,
+    refill: wire::Refill,
+    may_pack: bool,
+) -> Result<Reshape, ApiError> {
     let kept = refill.kept.into_iter().map(|kept| KeptRows {
         range: Offset(kept.from_offset)..Offset(kept.to_offset),
         offsets: kept.offsets.into_iter().map(Offset).collect(),
@@ -74,7 +86,7 @@ fn reshape(cut_at: Option<u64>, refill: wire::Refill) -> Result<Reshape, ApiErro
     Ok(Reshape {
         cut_at: cut_at.map(Offset),
         rows_from: refill.rows_from.map(Offset),
-        earlier: refill.earlier.into_iter().map(batch).collect::<Result<_, _>>()?,
+        earlier: batches(intake, refill.earlier, may_pack)?,
         kept: kept.collect(),
     })
 }

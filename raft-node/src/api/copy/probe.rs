@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_proto::{
-    copy::v1::{Probe, ProbedLog, WrittenKeys},
-    v1::StoredBatch,
-};
+use quorate_proto::copy::v1::{Probe, ProbedLog, WrittenKeys};
 use quorate_state_machine::{
     batch,
     outcome::LogDescription,
@@ -21,7 +18,7 @@ use super::{
     past,
     rest::{RESPONSE_BYTES, ReadBatches},
 };
-use crate::api::{cursors::at_most, errors::ApiError, logs, read::whole_batch};
+use crate::api::{cursors::at_most, errors::ApiError, logs, read::without_records};
 
 const MAX_LOGS: u64 = 256;
 
@@ -58,7 +55,7 @@ pub(super) fn answer(
         info.attributes = None;
         answers.push(ProbedLog {
             info: Some(info),
-            batch: batch.flatten().map(|it| StoredBatch { batch: Bytes::new(), ..whole_batch(it) }),
+            batch: batch.flatten().as_ref().map(without_records),
             keys: keys.transpose()?.flatten(),
             rows_copied: following.rows_copied.0,
             relayed: following.relayed,
@@ -82,8 +79,9 @@ fn keys(
     while !rest.offsets.is_empty() {
         let batches = read(&rest, RESPONSE_BYTES)?;
         for stored in &batches {
-            budget.read_bytes = budget.read_bytes.saturating_sub(stored.bytes.len());
-            for key in batch::records(&stored.bytes).map_while(Result::ok).filter_map(|it| it.key) {
+            let plain = stored.plain()?;
+            budget.read_bytes = budget.read_bytes.saturating_sub(plain.len());
+            for key in batch::records(&plain).map_while(Result::ok).filter_map(|it| it.key) {
                 if keys.insert(Bytes::copy_from_slice(key)) {
                     budget.key_bytes =
                         budget.key_bytes.saturating_sub(key.len() + KEY_FRAMING_BYTES);

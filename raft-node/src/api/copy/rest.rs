@@ -12,9 +12,9 @@ use quorate_state_machine::{
     view::ViewError,
 };
 
-use crate::api::{errors::ApiError, read, tables};
+use crate::api::{errors::ApiError, read::Packings, tables};
 
-/// A response takes no more once it has this many bytes.
+/// A response takes no more once it has this many bytes. Batches count with their plain size.
 pub(super) const RESPONSE_BYTES: usize = 1024 * 1024;
 
 /// Bounds the batches of one change: the fields around tiny batches are larger than the batches.
@@ -115,6 +115,7 @@ impl Rest {
         &mut self,
         view: &ReadView,
         read: ReadBatches<'_>,
+        packings: Packings,
     ) -> Result<Option<LogChange>, ApiError> {
         let mut next = change(&self.log.name, self.log.shown());
         let rows = self.next_rows(view)?;
@@ -126,10 +127,10 @@ impl Rest {
             let to = self.batches.end.min(Offset(from.0.saturating_add(CHANGE_RECORDS)));
             let batches = self.read(read, from..to)?;
             self.batches.start = batches[batches.len() - 1].next_offset();
-            next.batches = batches.into_iter().map(read::whole_batch).collect();
+            next.batches = packings.whole_batches(batches)?;
         } else if self.has_earlier() {
-            let earlier =
-                self.next_earlier(read)?.into_iter().rev().map(read::whole_batch).collect();
+            let mut earlier = Packings::NONE.whole_batches(self.next_earlier(read)?)?;
+            earlier.reverse();
             next.refill = Some(Refill { earlier, ..Refill::default() });
         } else if !self.kept.is_empty() {
             let from_offset = self.kept.start.0;

@@ -1,5 +1,7 @@
 //! How far a read has got in its log: where it starts, and which batches go into the next message.
 
+use std::ops::Range;
+
 use quorate_proto::v1::{self as wire, ReadFrom, read_from::From};
 use quorate_state_machine::{
     outcome::LogDescription,
@@ -7,13 +9,13 @@ use quorate_state_machine::{
     types::{Offset, TimestampMs},
 };
 
-use super::{MAX_ANSWER_BYTES, source::Source};
+use super::{MAX_ANSWER_BYTES, Packings, source::Source};
 use crate::{
     api::errors::ApiError,
     observe::{Metrics, metrics::Name},
 };
 
-/// Bytes of batches in one message: large enough to stream at full rate, small enough to interleave
+/// Plain bytes of batches in one message: large enough to stream at full rate, small enough to interleave
 /// with other streams of the connection.
 pub(super) const MESSAGE_BYTES: usize = 1024 * 1024;
 
@@ -23,7 +25,7 @@ const MESSAGE_RECORDS: u64 = 16_384;
 
 /// The most bytes around a batch on the wire: all numbers of `StoredBatch`, its producer, their
 /// tags and lengths.
-const AROUND_A_BATCH: usize = 120;
+const AROUND_A_BATCH: usize = 150;
 
 const _: () = assert!(
     MESSAGE_BYTES + MESSAGE_RECORDS as usize * AROUND_A_BATCH < MAX_ANSWER_BYTES,
@@ -64,45 +66,15 @@ pub(super) fn start_of(
     Ok(Some(offset))
 }
 
-fn on_wire(batch: StoredBatch, from: Offset, to: Offset) -> wire::StoredBatch {
-    let end = batch.first_offset.0 + u64::from(batch.count);
-    wire::StoredBatch {
-        visible_from: from.0.max(batch.first_offset.0),
-        visible_to: if to.0 < end { to.0 } else { 0 },
-        ..whole_batch(batch)
-    }
-}
-
-/// A batch on the wire, without the range that a reader may see.
-pub(in crate::api) fn whole_batch(batch: StoredBatch) -> wire::StoredBatch {
-    wire::StoredBatch {
-        visible_from: 0,
-        visible_to: 0,
-        first_offset: batch.first_offset.0,
-        count: batch.count,
-        timestamp_ms: batch.timestamp.0,
-        batch: batch.bytes,
-        batch_crc32c: batch.crc32c,
-        writer_epoch: batch.writer_epoch.map(|e| e.0),
-        producer: batch.producer.map(|(id, sequence)| wire::Producer {
-            id: bytes::Bytes::copy_from_slice(&id.0),
-            sequence: sequence.0,
-            counts_records: batch
-                .producer_epoch
-                .map(|epoch| wire::RecordSequence { epoch, may_resume: false }),
-        }),
-        packed: None,
-        sent_bytes: None,
-    }
-}
-
 /// What remains of a read.
 pub(super) struct Cursor {
     pub next: Offset,
     /// Exclusive.
     pub end: Offset,
     pub records_left: u64,
+    /// Counts plain bytes.
     pub bytes_left: u64,
+    pub packings: Packings,
 }
 
 /// A limit of 0 means none.
@@ -120,18 +92,52 @@ impl Cursor {
         &mut self,
         source: Source<'_>,
     ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
+        let visible = self.next..self.next_message().end;
+        self.take(source)?.map(|batches| self.on_wire(batches, visible, source)).transpose()
+    }
+
+    /// The same, but also `None` if another message would follow. Nothing is unpacked then.
+    pub(super) fn last_step(
+        &mut self,
+        source: Source<'_>,
+    ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
+        let visible = self.next..self.next_message().end;
+        let batches = self.take(source)?.filter(|_| self.done());
+        batches.map(|batches| self.on_wire(batches, visible, source)).transpose()
+    }
+
+    fn take(&mut self, source: Source<'_>) -> Result<Option<Vec<StoredBatch>>, ApiError> {
         if self.done() {
             return Ok(Some(Vec::new()));
         }
-        let (from, Next { to, end, bytes }) = (self.next, self.next_message());
-        let Some(batches) = source.batches(from, to, bytes)? else { return Ok(None) };
+        let Next { to, end, bytes } = self.next_message();
+        let Some(batches) = source.batches(self.next, to, bytes)? else { return Ok(None) };
         let last = batches.last().expect("a step has a batch");
-        let bytes = batches.iter().map(|b| b.bytes.len()).sum();
+        let bytes = batches.iter().map(|batch| batch.body.plain_len()).sum();
         self.advance(last.next_offset().min(end), bytes);
-        Ok(Some(batches.into_iter().map(|b| on_wire(b, from, end)).collect()))
+        Ok(Some(batches))
     }
 
-    /// The same for consecutive batches that were read elsewhere. The first one holds the next offset.
+    fn on_wire(
+        &self,
+        batches: Vec<StoredBatch>,
+        visible: Range<Offset>,
+        source: Source<'_>,
+    ) -> Result<Vec<wire::StoredBatch>, ApiError> {
+        let unpacked = self.packings.bytes_to_unpack(&batches);
+        if unpacked > 0 {
+            source.metrics.add(Name::ReadUnpacked, (), unpacked as u64);
+        }
+        let mut batches = self.packings.whole_batches(batches)?;
+        for batch in &mut batches {
+            let next = batch.first_offset + u64::from(batch.count);
+            batch.visible_from = visible.start.0.max(batch.first_offset);
+            batch.visible_to = if visible.end.0 < next { visible.end.0 } else { 0 };
+        }
+        Ok(batches)
+    }
+
+    /// A step over consecutive plain batches from the archive. The first one holds the next offset.
     pub(super) fn step_over(
         &mut self,
         mut batches: Vec<wire::StoredBatch>,
@@ -183,7 +189,11 @@ struct Next {
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
-    use quorate_state_machine::types::{ProducerId, Sequence, TimestampMs, WriterEpoch};
+    use quorate_packing::{Packed, Packing};
+    use quorate_state_machine::{
+        batch::Body,
+        types::{ProducerId, Sequence, TimestampMs, WriterEpoch},
+    };
 
     use super::*;
 
@@ -205,7 +215,13 @@ mod tests {
             ((1, 99, 99), &[], 1),
         ];
         for ((end, records_left, bytes_left), visible, next) in table {
-            let mut cursor = Cursor { next: Offset(1), end: Offset(end), records_left, bytes_left };
+            let mut cursor = Cursor {
+                next: Offset(1),
+                end: Offset(end),
+                records_left,
+                bytes_left,
+                packings: Packings::NONE,
+            };
             let sent = cursor.step_over([0, 3, 6].map(batch).into());
             let shown: Vec<_> = sent.iter().map(|b| (b.visible_from, b.visible_to)).collect();
             assert_eq!((&shown[..], cursor.next.0), (visible, next));
@@ -214,21 +230,32 @@ mod tests {
 
     #[test]
     fn the_fields_around_a_batch_fit_into_their_allowance() {
-        let batch = |bytes| StoredBatch {
+        let batch = |body| StoredBatch {
             first_offset: Offset(u64::MAX - 10),
             count: 2,
             timestamp: TimestampMs(u64::MAX),
-            bytes: bytes::Bytes::from(vec![0; bytes]),
+            body,
+            sent_bytes: Some(u32::MAX),
             crc32c: u32::MAX,
             writer_epoch: Some(WriterEpoch(u64::MAX)),
             producer: Some((ProducerId([9; 16]), Sequence(u64::MAX))),
             producer_epoch: Some(u32::MAX),
         };
         for bytes in [1, 1_000_000] {
-            let stored = on_wire(batch(bytes), Offset(u64::MAX - 9), Offset(u64::MAX - 9));
-            let all = wire::ReadResponse { batches: vec![stored], ..Default::default() };
-            assert!(all.encoded_len() <= bytes + AROUND_A_BATCH, "{}", all.encoded_len() - bytes);
-            assert!(all.batches[0].visible_to != 0, "all numbers are as large as possible");
+            let plain = bytes::Bytes::from(vec![0; bytes]);
+            let packed = Packed::new(Packing::Zstd, plain.clone(), u32::MAX);
+            let both = vec![batch(Body::Plain(plain)), batch(Body::Packed(packed))];
+            let packings = Packings::of(&[wire::Packing::Zstd.into()]);
+            for mut stored in packings.whole_batches(both).unwrap() {
+                stored.visible_from = u64::MAX;
+                stored.visible_to = u64::MAX;
+                let all = wire::ReadResponse { batches: vec![stored], ..Default::default() };
+                assert!(
+                    all.encoded_len() <= bytes + AROUND_A_BATCH,
+                    "{}",
+                    all.encoded_len() - bytes
+                );
+            }
         }
     }
 }

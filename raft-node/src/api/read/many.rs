@@ -63,7 +63,7 @@ pub(in crate::api) fn many(
     Box::pin(futures::stream::poll_fn(move |waker| {
         let (mut answers, mut bytes) = (Vec::new(), 0);
         if let Some(answer) = left.take() {
-            bytes = answer.encoded_len();
+            bytes = plain_len(&answer);
             answers.push(answer);
         }
         loop {
@@ -78,7 +78,7 @@ pub(in crate::api) fn many(
                 && bytes < MESSAGE_BYTES
                 && let Poll::Ready(Some(answer)) = in_flight.poll_next_unpin(waker)
             {
-                let more = answer.encoded_len();
+                let more = plain_len(&answer);
                 if bytes > 0 && bytes + more > MAX_ANSWER_BYTES {
                     left = Some(answer);
                 } else {
@@ -107,6 +107,15 @@ pub(in crate::api) fn many(
         // Reads have no effect, so callers without an answer can ask another node.
         last_call.poll_over(waker).map(|()| Some(Err(ApiError::shutting_down().into_status())))
     }))
+}
+
+/// The size of an answer once the client has unpacked it.
+fn plain_len(answer: &ReadAnswer) -> usize {
+    let saved: usize = match &answer.result {
+        Some(Answer::Ok(read)) => read.batches.iter().map(|batch| batch.saved_bytes()).sum(),
+        _ => 0,
+    };
+    answer.encoded_len() + saved
 }
 
 /// The reads of a stream, one by one.

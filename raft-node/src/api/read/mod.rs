@@ -4,7 +4,7 @@
 //! - `elsewhere`: levels at a mirror, and bookmarks.
 //! - `leaderless`: how long a read waits for a leader.
 //! - `source`: where batches come from.
-//! - `cursor`: which batches go into the next message.
+//! - `cursor`: which batches go into the next message; `packings`: in which form.
 //! - `serve`, `many`, `tail`, `tail_many`: the RPCs; `outlet`: where a tail's messages go.
 //! - `table`: the RPCs that read a table's rows; `filter`: a tail of some keys.
 //! - `archive`: records before the local start offset.
@@ -17,6 +17,7 @@ mod filter;
 mod leaderless;
 mod many;
 mod outlet;
+mod packings;
 mod serve;
 mod source;
 mod table;
@@ -46,8 +47,8 @@ pub use self::{
 };
 pub(super) use self::{
     consistency::{header, read_level, role, wire_level},
-    cursor::whole_batch,
     many::{Answers as ManyAnswers, many},
+    packings::{Packings, without_records},
     serve::read,
     table::{Scan, get, scan},
     tail::tail,

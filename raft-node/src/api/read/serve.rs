@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{
-    AHEAD, Answers, Found, LogQuery,
+    AHEAD, Answers, Found, LogQuery, Packings,
     archive::{self, Start, start_in_archive},
     cursor::{Cursor, count_missed, or_unlimited, start_of},
     find, header,
@@ -158,7 +158,10 @@ async fn begin(
         let refused = |error: ApiError| error.decided_by(header(context, group, shown, Some(log)));
         let Some(from) = from.map_err(refused)? else { return Ok(None) };
         let mut cursor = cursor_of(request, log, from)?;
-        let Some(batches) = cursor.step(source)? else { return Ok(None) };
+        // Only a view can serve further messages.
+        let batches =
+            if source.has_state() { cursor.step(source) } else { cursor.last_step(source) };
+        let Some(batches) = batches? else { return Ok(None) };
         // Made after the records were read, because it states the age as of now.
         let header = Some(header(context, group, shown, Some(log)));
         Ok::<_, ApiError>(Some((
@@ -168,8 +171,8 @@ async fn begin(
     };
     // Most reads of new records are one message from memory. Errors are left to the view.
     let from_memory = |shown: &Provenance, log: &LogDescription| {
-        let (whole, cursor) = first(Source::memory(context, &replica, log), shown, log).ok()??;
-        cursor.done().then_some(whole)
+        let (whole, _) = first(Source::memory(context, &replica, log), shown, log).ok()??;
+        Some(whole)
     };
     let (view, log) = match find(context, query, deadline, from_memory).await? {
         Found::Answer(whole) => return Ok(Begun::Local(whole, None)),
@@ -205,5 +208,6 @@ pub(super) fn cursor_of(
         end,
         records_left: or_unlimited(request.max_records),
         bytes_left: or_unlimited(request.max_bytes),
+        packings: Packings::of(&request.packings),
     })
 }

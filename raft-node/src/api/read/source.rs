@@ -27,7 +27,7 @@ pub(super) struct Source<'a> {
     group: &'a GroupState,
     repair: &'a Repair,
     state: Option<(&'a ReadView, &'a LogDescription)>,
-    metrics: &'a Metrics,
+    pub metrics: &'a Metrics,
 }
 
 impl<'a> Source<'a> {
@@ -47,6 +47,10 @@ impl<'a> Source<'a> {
     pub(super) fn with_state(self, state: &'a ReadView, log: &'a LogDescription) -> Self {
         assert_eq!(log.incarnation, self.incarnation, "a source serves one incarnation of a log");
         Self { state: Some((state, log)), ..self }
+    }
+
+    pub(super) fn has_state(&self) -> bool {
+        self.state.is_some()
     }
 
     /// The offset of the first record of this time or later; the end of the log if there is none.

@@ -12,7 +12,7 @@ use quorate_state_machine::{
 use tokio::sync::mpsc;
 
 use super::{
-    AHEAD, Answers, LogQuery, any,
+    AHEAD, Answers, LogQuery, Packings, any,
     archive::{self, Archived, Opened, start_in_archive},
     check_running,
     cursor::{Cursor, count_missed, start_of},
@@ -185,6 +185,11 @@ impl Tail {
             end: log.next_offset,
             records_left: u64::MAX,
             bytes_left: u64::MAX,
+            packings: match self.filter {
+                // A table may have packed batches from before it became one.
+                Some(_) => Packings::NONE,
+                None => Packings::of(&self.request.packings),
+            },
         };
         // The first view satisfies the requested level, so its header can be sent.
         let mut header_due = true;

@@ -15,9 +15,9 @@ use hyper::body::Frame;
 use parking_lot::Mutex;
 use prost::{
     Message,
-    encoding::{WireType, bytes::encoded_len, encode_key, encode_varint},
+    encoding::{WireType, encode_key, encode_varint},
 };
-use quorate_proto::v1::ReadResponse;
+use quorate_proto::v1::{ReadResponse, StoredBatch};
 use tonic::{
     Status,
     body::Body,
@@ -28,9 +28,11 @@ use super::ResponseStream;
 
 const STREAMS: [&str; 2] = ["/quorate.v1.LogService/Read", "/quorate.v1.LogService/Tail"];
 
-/// The numbers of `ReadResponse.batches` and `StoredBatch.batch`.
+/// The numbers of `ReadResponse.batches`, `StoredBatch.batch`, `StoredBatch.packed` and `Packed.bytes`.
 const BATCHES: u32 = 2;
 const BATCH: u32 = 6;
+const PACKED: u32 = 10;
+const PACKED_BYTES: u32 = 2;
 
 /// Copying a smaller batch costs less than the frames that it would take by itself.
 const SHARED_BYTES: usize = 32 << 10;
@@ -132,7 +134,7 @@ impl hyper::body::Body for Answers {
 fn pieces_of(mut answer: ReadResponse) -> Vec<Bytes> {
     let length = answer.encoded_len();
     let mut batches = std::mem::take(&mut answer.batches);
-    let sizes = batches.iter().map(|stored| stored.batch.len());
+    let sizes = batches.iter().map(|stored| records_of(stored).len());
     let shared: usize = sizes.filter(|bytes| *bytes >= SHARED_BYTES).sum();
     let (mut pieces, mut copied) =
         (Vec::new(), BytesMut::with_capacity(PREFIX_BYTES + length - shared));
@@ -140,26 +142,42 @@ fn pieces_of(mut answer: ReadResponse) -> Vec<Bytes> {
     copied.put_u32(u32::try_from(length).expect("a message is a few MiB"));
     answer.encode_raw(&mut copied);
     for stored in &mut batches {
-        if stored.batch.len() < SHARED_BYTES {
+        if records_of(stored).len() < SHARED_BYTES {
             prost::encoding::message::encode(BATCHES, stored, &mut copied);
             continue;
         }
-        let batch = std::mem::take(&mut stored.batch);
-        encode_key(BATCHES, WireType::LengthDelimited, &mut copied);
-        encode_varint((stored.encoded_len() + encoded_len(BATCH, &batch)) as u64, &mut copied);
+        begin_field(BATCHES, stored.encoded_len(), &mut copied);
+        let mut batch = std::mem::take(&mut stored.batch);
+        let packed = stored.packed.take();
         stored.encode_raw(&mut copied);
-        encode_key(BATCH, WireType::LengthDelimited, &mut copied);
-        encode_varint(batch.len() as u64, &mut copied);
+        if let Some(mut packed) = packed {
+            assert!(batch.is_empty(), "a batch is sent in one form");
+            begin_field(PACKED, packed.encoded_len(), &mut copied);
+            batch = std::mem::take(&mut packed.bytes);
+            packed.encode_raw(&mut copied);
+            begin_field(PACKED_BYTES, batch.len(), &mut copied);
+        } else {
+            begin_field(BATCH, batch.len(), &mut copied);
+        }
         pieces.extend([copied.split().freeze(), batch]);
     }
     pieces.extend((!copied.is_empty()).then(|| copied.freeze()));
     pieces
 }
 
+fn records_of(stored: &StoredBatch) -> &Bytes {
+    stored.packed.as_ref().map_or(&stored.batch, |packed| &packed.bytes)
+}
+
+fn begin_field(number: u32, length: usize, out: &mut BytesMut) {
+    encode_key(number, WireType::LengthDelimited, out);
+    encode_varint(length as u64, out);
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use quorate_proto::v1::{ReadHeader, StoredBatch};
+    use quorate_proto::v1::{Packed, ReadHeader};
 
     use super::*;
 
@@ -169,10 +187,17 @@ mod tests {
             sizes in prop::collection::vec(prop_oneof![0..200_usize, SHARED_BYTES - 1..SHARED_BYTES + 2], 0..5),
             number: u64,
             has_header: bool,
+            is_packed: bool,
         ) {
             let stored = |bytes: &usize| StoredBatch {
                 first_offset: number,
-                batch: vec![number as u8; *bytes].into(),
+                batch: if is_packed { Bytes::new() } else { vec![number as u8; *bytes].into() },
+                packed: is_packed.then(|| Packed {
+                    packing: 1,
+                    bytes: vec![number as u8; *bytes].into(),
+                    crc32c: number as u32,
+                    plain_bytes: 1 << 20,
+                }),
                 batch_crc32c: number as u32,
                 ..StoredBatch::default()
             };
@@ -183,8 +208,8 @@ mod tests {
                 ..ReadResponse::default()
             };
             let pieces = pieces_of(answer.clone());
-            for large in answer.batches.iter().filter(|stored| stored.batch.len() >= SHARED_BYTES) {
-                prop_assert!(pieces.iter().any(|piece| piece.as_ptr() == large.batch.as_ptr()));
+            for large in answer.batches.iter().filter(|stored| records_of(stored).len() >= SHARED_BYTES) {
+                prop_assert!(pieces.iter().any(|piece| piece.as_ptr() == records_of(large).as_ptr()));
             }
             let message = pieces.concat();
             let (prefix, rest) = message.split_at(PREFIX_BYTES);
