@@ -196,7 +196,7 @@ fn damage_is_found_and_a_plain_batch_from_an_archive_gets_the_same_key() {
         let mut damaged = row.value.to_vec();
         *damaged.last_mut().unwrap() ^= 1;
         let mut state = site.group.state.clone();
-        state.write(&Writes(vec![Write::Put(row.key.clone(), damaged.into())]));
+        state.write(Writes(vec![Write::Put(row.key.clone(), damaged.into())]));
         let reader = state.reader().unwrap();
         assert!(reader.batches(log, from, end, 0).unwrap_err().is_damage());
         assert!(reader.batch_rows(&LogRange { log, offsets: from..end }, 0).is_err());
