@@ -41,6 +41,7 @@ type driver struct {
 	ack             Ack
 	receipts        bool
 	window          *window
+	sharing         sharing
 
 	// nil: there is none, and none is needed, or the next attempt is at resumeAt.
 	stream   *appendStream
@@ -59,7 +60,7 @@ type driver struct {
 	answered time.Time
 }
 
-func newDriver(p *Producer, options ProducerOptions, renewable bool) *driver {
+func newDriver(p *Producer, options ProducerOptions, shares sharing, renewable bool) *driver {
 	d := &driver{
 		producer:        p,
 		client:          p.client,
@@ -71,6 +72,7 @@ func newDriver(p *Producer, options ProducerOptions, renewable bool) *driver {
 		maxBatches:      options.MaxBatchesInFlight,
 		ack:             options.Ack,
 		receipts:        options.Receipts,
+		sharing:         shares,
 		window: &window{
 			maxBatches:   options.MaxBatchesInFlight,
 			queue:        p.queue,
@@ -233,7 +235,7 @@ func (d *driver) send() *Error {
 		if err := d.client.steer(writeCall(d.log, true), &d.endpoint); err != nil {
 			return d.lost(err, false)
 		}
-		d.stream = d.client.openStream(d.endpoint)
+		d.stream = d.openStream()
 		d.alive = now
 	}
 	first := d.window.send(now, func(batch *inFlight) {
@@ -244,6 +246,15 @@ func (d *driver) send() *Error {
 		d.alive = now
 	}
 	return nil
+}
+
+func (d *driver) openStream() *appendStream {
+	// Answers keep their order, so an append that waits for copies would delay others. Silence may be caused by another
+	// log on the trunk, if a split has moved it to a group without a quorum.
+	if d.sharing.trunks != nil && d.ack == AckQuorum && d.silences == 0 {
+		return d.sharing.join(d.client, d.endpoint)
+	}
+	return d.client.openStream(d.endpoint)
 }
 
 func (d *driver) request(batch *inFlight) *appendMessage {
@@ -286,6 +297,7 @@ func (d *driver) onEvent(event streamEvent) *Error {
 		d.producer.incarnation.Store(appended.Incarnation)
 		d.window.maxBatches = d.maxBatches
 		if stamp != nil {
+			d.sharing.group = stamp.Group
 			d.hints.saw(stamp.Term)
 			d.client.siteOf(d.endpoint).routing.confirm(d.log, d.endpoint, stamp)
 		}
@@ -333,6 +345,11 @@ func (d *driver) progressed() {
 // the next node.
 func (d *driver) lost(err *Error, delivered bool) *Error {
 	d.window.disconnected(delivered)
+	// The cause may be the stream or its token, unless the node has only refused this log.
+	isAboutLog := err.fromNode && err.Kind != ErrNotAuthenticated
+	if d.stream != nil && d.stream.trunk != nil && !isAboutLog {
+		d.stream.trunk.retire()
+	}
 	d.dropStream()
 	err = d.client.review(d.log, d.window.oldest(), err)
 	if !err.Retryable {
@@ -390,6 +407,11 @@ func (d *driver) answerTimeout() time.Duration {
 }
 
 func (d *driver) onSilence() *Error {
+	// The node is still answering the batches that are ahead on the trunk.
+	if trunk := d.stream.trunk; trunk != nil && trunk.answered().After(d.alive) {
+		d.alive = trunk.answered()
+		return nil
+	}
 	if left := d.client.extension(d.endpoint, d.answerTimeout()); left > 0 {
 		d.alive = time.Now().Add(left - d.answerTimeout())
 		return nil

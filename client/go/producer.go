@@ -102,14 +102,14 @@ type Producer struct {
 // NewProducer looks up the log and opens a producer. Use one if one writer has many records that must stay in order, or
 // if you need a writer epoch. For everything else, [Client.Append] is simpler.
 func (c *Client) NewProducer(ctx context.Context, log string, options ProducerOptions) (*Producer, error) {
-	producer, err := c.openProducer(ctx, log, options)
+	producer, err := c.openProducer(ctx, log, options, sharing{})
 	if err != nil {
 		return nil, err
 	}
 	return producer, nil
 }
 
-func (c *Client) openProducer(ctx context.Context, log string, options ProducerOptions) (*Producer, *Error) {
+func (c *Client) openProducer(ctx context.Context, log string, options ProducerOptions, shares sharing) (*Producer, *Error) {
 	if err := options.complete(); err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (c *Client) openProducer(ctx context.Context, log string, options ProducerO
 		return nil, closedError()
 	}
 	c.producers[p] = struct{}{}
-	c.tasks.Go(newDriver(p, options, renewable).run)
+	c.tasks.Go(newDriver(p, options, shares, renewable).run)
 	return p, nil
 }
 

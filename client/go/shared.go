@@ -114,7 +114,7 @@ func (c *Client) slotOf(log string) (found *slot, isNew bool) {
 
 func (c *Client) open(ctx context.Context, log string, slot *slot) {
 	defer close(slot.ready)
-	slot.producer, slot.err = c.openProducer(ctx, log, ProducerOptions{})
+	slot.producer, slot.err = c.openProducer(ctx, log, ProducerOptions{}, sharing{})
 	if slot.err != nil {
 		c.shared.discard(log, slot)
 	}

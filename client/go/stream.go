@@ -18,6 +18,8 @@ type appendStream struct {
 	events   chan streamEvent
 	// Ends the stream.
 	cancel context.CancelFunc
+	// Set if this is a branch of a stream that other producers use too.
+	trunk *trunk
 }
 
 // What happens on a stream: an answer, or its end.
@@ -31,14 +33,18 @@ type streamEvent struct {
 	broke *Error
 }
 
-func (c *Client) openStream(to endpoint) *appendStream {
-	ctx, cancel := context.WithCancel(c.root)
-	s := &appendStream{
+func newAppendStream(to endpoint, cancel context.CancelFunc) *appendStream {
+	return &appendStream{
 		to:       to,
 		requests: make(chan *appendMessage, MaxBatchesInFlight),
 		events:   make(chan streamEvent, MaxBatchesInFlight+1),
 		cancel:   cancel,
 	}
+}
+
+func (c *Client) openStream(to endpoint) *appendStream {
+	ctx, cancel := context.WithCancel(c.root)
+	s := newAppendStream(to, cancel)
 	c.appendStreams.Add(1)
 	running := c.spawn(func() {
 		defer c.appendStreams.Add(-1)

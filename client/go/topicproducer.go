@@ -21,6 +21,7 @@ const unkeyedRun = 64
 type TopicProducer struct {
 	client  *Client
 	options ProducerOptions
+	trunks  *trunks
 	// Ends the checks for added partitions.
 	stop context.CancelFunc
 
@@ -54,6 +55,7 @@ func (c *Client) NewTopicProducer(ctx context.Context, name string, options Prod
 	watching, stop := context.WithCancel(c.root)
 	p := &TopicProducer{
 		client: c, options: options, stop: stop, topic: found, producers: map[int]*Producer{}, unkeyed: rand.Uint32(),
+		trunks: &trunks{joinable: map[trunkKey]*trunk{}},
 	}
 	if !c.spawn(func() { c.watchTopic(watching, found, p.grow) }) {
 		stop()
@@ -114,7 +116,7 @@ func (p *TopicProducer) open(ctx context.Context, known topic, index int) (*Prod
 	// With an incarnation this makes no call, so other partitions don't wait for the lock.
 	options := p.options
 	options.Incarnation = log.Incarnation
-	producer, err := p.client.openProducer(ctx, log.Name, options)
+	producer, err := p.client.openProducer(ctx, log.Name, options, sharing{p.trunks, log.Group})
 	if err == nil {
 		p.producers[index] = producer
 	}
