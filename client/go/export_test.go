@@ -1,7 +1,26 @@
 package quorate
 
+import "context"
+
 // Meaning shows tests what the client knows about a kind.
 func Meaning(kind Kind) (name string, retryable bool, effect Effect) {
 	known := meanings[kind]
 	return known.name, known.retryable, known.effect
 }
+
+// SharingProducers opens producers that share trunks like those of a topic, as if the log were in each of these groups.
+func (c *Client) SharingProducers(ctx context.Context, log string, groups []uint32) ([]*Producer, error) {
+	shared := &trunks{joinable: map[trunkKey]*trunk{}}
+	var producers []*Producer
+	for _, group := range groups {
+		producer, err := c.openProducer(ctx, log, ProducerOptions{TargetBatchBytes: 30}, sharing{shared, group})
+		if err != nil {
+			return nil, err
+		}
+		producers = append(producers, producer)
+	}
+	return producers, nil
+}
+
+// AppendStreams counts the open append streams.
+func (c *Client) AppendStreams() int64 { return c.appendStreams.Load() }
