@@ -3,6 +3,7 @@
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use tokio::{
@@ -16,7 +17,7 @@ use crate::{
     dispatch::{self, Answer},
     produce::Pipeline,
     security::{self, Authenticated},
-    wire::{self, Budget, Closed, Frame, MAX_FRAME_BYTES, Request},
+    wire::{self, Budget, Closed, Frame, MAX_FRAME_BYTES, Outgoing, Request},
 };
 
 /// Produce requests that are read and not answered yet.
@@ -24,9 +25,6 @@ const MAX_UNANSWERED: usize = 64;
 
 /// Kafka's default for `connections.max.idle.ms`. Clients close idle connections a little earlier.
 const MAX_IDLE: Duration = Duration::from_secs(600);
-
-/// An answer holds memory until the client has taken it.
-const WRITE_WITHIN: Duration = Duration::from_secs(30);
 
 /// How long a connection that the gateway ends waits for the client to close its side.
 const LINGER: Duration = Duration::from_millis(500);
@@ -72,7 +70,7 @@ pub(crate) async fn serve(
         };
         let (queue, unanswered) = mpsc::channel(MAX_UNANSWERED);
         let requests = Requests { caller: &login.caller, peer, shared, queue };
-        let mut writing = pin!(write_answers(&mut output, unanswered));
+        let mut writing = pin!(write_answers(&mut output, unanswered, &shared.gateway));
         let read = tokio::select! {
             read = requests.read(&mut input, first) => read,
             failed = &mut writing => return failed,
@@ -134,7 +132,9 @@ impl Requests<'_> {
                     slot.send(Unanswered { answer, held, written: None });
                     continue;
                 }
-                ApiKey::ApiVersions => Box::pin(std::future::ready(wire::api_versions(&request))),
+                ApiKey::ApiVersions => {
+                    Box::pin(std::future::ready(wire::api_versions(&request).map(Outgoing::from)))
+                }
                 _ => dispatch::other(call, request)?,
             };
             let (written, is_written) = oneshot::channel();
@@ -147,9 +147,10 @@ impl Requests<'_> {
 async fn write_answers(
     output: &mut (impl AsyncWrite + Unpin),
     mut unanswered: mpsc::Receiver<Unanswered>,
+    gateway: &Gateway,
 ) -> Result<(), Closed> {
     while let Some(Unanswered { answer, held, written }) = unanswered.recv().await {
-        write(output, &answer.await?).await?;
+        answer.await?.send(output, || gateway.fetcher.is_short_of_memory()).await?;
         drop((held, written));
     }
     Ok(())
@@ -160,10 +161,5 @@ pub(crate) async fn write(
     output: &mut (impl AsyncWrite + Unpin),
     frame: &[u8],
 ) -> Result<(), Closed> {
-    let written = time::timeout(WRITE_WITHIN, async {
-        output.write_all(frame).await?;
-        output.flush().await
-    });
-    let slow = |_| Closed::Because(format!("it did not read an answer within {WRITE_WITHIN:?}"));
-    Ok(written.await.map_err(slow)??)
+    Outgoing::from(Bytes::copy_from_slice(frame)).send(output, || false).await
 }

@@ -10,11 +10,11 @@ use crate::{
     produce::{self, Pipeline},
     refusal::Refusal,
     topics,
-    wire::{Closed, Request},
+    wire::{Closed, Outgoing, Request},
 };
 
 /// The frame that answers a request. Empty if the request has no answer.
-pub(crate) type Answer = BoxFuture<'static, Result<Bytes, Closed>>;
+pub(crate) type Answer = BoxFuture<'static, Result<Outgoing, Closed>>;
 
 /// Starts the appends of a Produce request. They go on even if the answer is dropped.
 pub(crate) async fn produce(
@@ -29,8 +29,8 @@ pub(crate) async fn produce(
     Ok(Box::pin(async move {
         let answer = appended.await;
         match is_answered {
-            true => reply.encode(&answer),
-            false => check_unanswered(&answer).map(|()| Bytes::new()),
+            true => reply.encode(&answer).map(Outgoing::from),
+            false => check_unanswered(&answer).map(|()| Outgoing::from(Bytes::new())),
         }
     }))
 }
@@ -53,7 +53,15 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
             // These versions have no error for the whole request, and an empty list would mean that all topics are gone.
             let answer = topics::metadata(&Call { client_id, ..call }, message).await;
             let failed = |why: Refusal| format!("the topics can't be listed: {}", why.message);
-            reply.encode(&answer.map_err(failed).map_err(Closed::Because)?)
+            reply.encode(&answer.map_err(failed).map_err(Closed::Because)?).map(Outgoing::from)
+        }));
+    }
+    if request.key == ApiKey::Fetch {
+        let (client_id, message) = request.decode()?;
+        let correlation_id = request.correlation_id;
+        let call = Call { client_id, ..call };
+        return Ok(Box::pin(async move {
+            Ok(fetch::fetch(&call, message).await.encode(call.version, correlation_id))
         }));
     }
     macro_rules! handlers {
@@ -62,7 +70,9 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
                 $(ApiKey::$key => {
                     let ((client_id, message), reply) = (request.decode()?, request.reply());
                     let call = Call { client_id, ..call };
-                    Ok(Box::pin(async move { reply.encode(&$handler(&call, message).await) }))
+                    Ok(Box::pin(async move {
+                        reply.encode(&$handler(&call, message).await).map(Outgoing::from)
+                    }))
                 })+
                 other => Err(Closed::Because(format!("it sent {other:?} at the wrong time"))),
             }
@@ -70,7 +80,6 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
     }
     handlers! {
         InitProducerId => produce::init_producer_id,
-        Fetch => fetch::fetch,
         ListOffsets => fetch::list_offsets,
         OffsetForLeaderEpoch => fetch::offset_for_leader_epoch,
         FindCoordinator => groups::find_coordinator,

@@ -1,14 +1,7 @@
 //! Reading for a consumer's next request while it works on the last answer. Clients have one fetch in flight for each
 //! partition, so without this the consumer and the cluster would take turns at being idle.
 
-use std::{
-    collections::HashMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{
@@ -17,7 +10,7 @@ use tokio::{
 };
 
 use super::{
-    chunk::{self, Chunk, Wanted},
+    chunk::{self, Chunk, Shape, Wanted},
     log::{Log, STEP_TIMEOUT, until},
     memory::{Memory, Share, settle},
     watch::Watch,
@@ -32,14 +25,14 @@ const KEPT_FOR: Duration = Duration::from_secs(2);
 pub(super) struct Ahead {
     /// By offset and limit.
     chunks: Mutex<HashMap<(u64, usize), oneshot::Receiver<(Chunk, Share)>>>,
-    /// The largest batch of the last read.
-    batch_bytes: AtomicUsize,
+    /// From the last read.
+    shape: Mutex<Shape>,
 }
 
 impl Watch {
     /// How large a read with this limit will probably be, at most.
     pub fn estimate(&self, limit: usize) -> usize {
-        limit.max(self.ahead.batch_bytes.load(Relaxed))
+        limit.max(self.ahead.shape.lock().batch_bytes)
     }
 
     /// The records from an offset that is below the log's end.
@@ -63,6 +56,9 @@ impl Watch {
 
     /// Prepares the same [`Self::read`], if there is memory to spare.
     pub fn read_ahead(self: &Arc<Self>, log: &Log, from: u64, limit: usize, memory: &Memory) {
+        if self.arrival(from).is_some() {
+            return;
+        }
         let mut chunks = self.ahead.chunks.lock();
         if chunks.contains_key(&(from, limit)) || from < log.earliest(self.bounds()) {
             return;
@@ -75,7 +71,7 @@ impl Watch {
             let read = until(started + STEP_TIMEOUT, Box::pin(watch.read_now(&log, from, limit)));
             // Without a chunk, the request reads for itself, and gets the error if it lasts.
             let chunk = read.await.ok().and_then(|chunk| {
-                let share = settle(share, chunk.batches.len())?;
+                let share = settle(share, chunk.bytes())?;
                 Some((chunk, share))
             });
             if chunk.map(move |chunk| sender.send(chunk).is_ok()) == Some(true) {
@@ -86,9 +82,9 @@ impl Watch {
     }
 
     async fn read_now(&self, log: &Log, from: u64, limit: usize) -> Result<Chunk, Refusal> {
-        let wanted = Wanted { from, limit, batch_bytes: self.ahead.batch_bytes.load(Relaxed) };
-        let chunk = chunk::read(log, wanted, self.bounds()).await?;
-        self.ahead.batch_bytes.store(chunk.batch_bytes, Relaxed);
+        let mut shape = *self.ahead.shape.lock();
+        let chunk = chunk::read(log, Wanted { from, limit }, self.bounds(), &mut shape).await?;
+        *self.ahead.shape.lock() = shape;
         self.observe(chunk.bounds);
         Ok(chunk)
     }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    chunk::time_ms,
+    batch::time_ms,
     log::{Bounds, Log, refusal},
     memory::MIB,
     offsets::Found,

@@ -2,16 +2,18 @@
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use quorate_client::{ReadBatch, table::Row};
+use quorate_client::table::Row;
 
-use super::log::{Bounds, Log, refusal, signed};
-use crate::{
-    codec::{BatchWriter, stored_records},
-    refusal::Refusal,
+use super::{
+    batch::{self, AROUND_BATCH, time_ms},
+    log::{Bounds, Log, refusal, signed},
 };
+use crate::{codec::BatchWriter, refusal::Refusal};
 
-/// What Kafka's format adds at most to a batch, to a record and to a header.
-const AROUND_BATCH: usize = 61;
+/// Bounds what is read in vain when a log's batches suddenly stop being compressed.
+const MAX_COMPRESSION: f64 = 16.0;
+
+/// What Kafka's format adds at most to a record and to a header.
 const AROUND_RECORD: usize = 32;
 const AROUND_HEADER: usize = 6;
 
@@ -21,28 +23,49 @@ pub(super) struct Wanted {
     pub from: u64,
     /// Only a single batch may be larger.
     pub limit: usize,
-    /// The expected size of a batch.
+}
+
+/// What a log's batches were like in the last read.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Shape {
+    /// The size of the largest batch in Kafka's format.
     pub batch_bytes: usize,
+    /// Plain bytes for each byte in Kafka's format.
+    compression: f64,
+}
+
+impl Shape {
+    /// The limit for a node, which counts plain bytes, that results in about `limit` bytes for the consumer.
+    fn plain_limit(self, limit: usize) -> u64 {
+        // A node stops after the batch that reaches the limit, and that batch would be read in vain.
+        let before_last = limit.saturating_sub(self.batch_bytes) as f64;
+        (before_last * self.compression.clamp(1.0, MAX_COMPRESSION)).max(1.0) as u64
+    }
 }
 
 /// The part of an answer for one partition.
 pub(super) struct Chunk {
-    pub batches: Bytes,
+    pub batches: Vec<Bytes>,
     /// Otherwise there is one empty batch, which moves the consumer to the end of the log.
     pub has_records: bool,
     /// Where the consumer continues.
     pub next: u64,
     /// The log when it was read.
     pub bounds: Bounds,
-    /// The size of the largest batch.
-    pub batch_bytes: usize,
 }
 
-/// Reads at least one batch. The log has had the bounds `known`.
+impl Chunk {
+    pub fn bytes(&self) -> usize {
+        self.batches.iter().map(Bytes::len).sum()
+    }
+}
+
+/// Reads at least one batch, and updates `shape`. The log has had the bounds `known`.
 pub(super) async fn read(
     log: &Log,
     mut wanted: Wanted,
     mut known: Bounds,
+    shape: &mut Shape,
 ) -> Result<Chunk, Refusal> {
     loop {
         if log.is_compacted(known, wanted.from) {
@@ -51,12 +74,13 @@ pub(super) async fn read(
             if wanted.from >= log.earliest(rows.bounds) {
                 // Not all clients move past an empty batch, so it is sent only if no record follows.
                 if rows.has_records || rows.next == rows.bounds.end {
+                    shape.batch_bytes = rows.bytes();
                     return Ok(rows);
                 }
                 wanted.from = rows.next;
             }
         }
-        known = match read_records(log, wanted).await {
+        known = match read_records(log, wanted, shape).await {
             Err(refusal) if refusal.error == ResponseError::OffsetOutOfRange => {
                 let bounds = log.bounds().await?;
                 log.is_compacted(bounds, wanted.from).then_some(bounds).ok_or(refusal)?
@@ -68,14 +92,17 @@ pub(super) async fn read(
     }
 }
 
-async fn read_records(log: &Log, wanted: Wanted) -> Result<Chunk, Refusal> {
-    let Wanted { from, limit, batch_bytes } = wanted;
-    // A node stops after the batch that reaches the limit, and that batch would be read in vain.
-    let max_bytes = limit.saturating_sub(batch_bytes).max(1) as u64;
-    let read = log.read().from_offset(from).max_bytes(max_bytes);
+async fn read_records(log: &Log, wanted: Wanted, shape: &mut Shape) -> Result<Chunk, Refusal> {
+    let Wanted { from, limit } = wanted;
+    let read =
+        log.read().keep_kafka_batches().from_offset(from).max_bytes(shape.plain_limit(limit));
     let mut reader = read.open().await.map_err(refusal)?;
     let bounds = Bounds::from(reader.header());
-    let (mut out, mut next, mut batch_bytes, mut is_full) = (Vec::new(), from, 0, false);
+    let mut out = Vec::new();
+    let mut next = from;
+    let mut plain_bytes = 0;
+    let mut batch_bytes: usize = 0;
+    let mut is_full = false;
     // The stream is read to its end in any case, because nodes close a connection that resets many streams.
     while let Some(batch) = reader.next_batch().await.transpose() {
         let before = out.len();
@@ -86,53 +113,32 @@ async fn read_records(log: &Log, wanted: Wanted) -> Result<Chunk, Refusal> {
             Err(_) if before > 0 => break,
             Err(error) => return Err(refusal(error)),
         };
+        let expected = batch::expected_bytes(&batch, log);
         if before == 0 {
             let batches = (bounds.end - batch.first_offset()).div_ceil(batch.count().max(1).into());
-            let each = batch.bytes().len() + AROUND_BATCH + 4 * batch.count() as usize;
-            out.reserve(each.saturating_mul(batches as usize).min(limit).max(each));
+            out.reserve(expected.saturating_mul(batches as usize).min(limit).max(expected));
         }
-        is_full |= before > 0 && before + batch.bytes().len() > limit;
+        is_full |= before > 0 && before + expected.min(batch.plain_len()) > limit;
         if is_full {
-            batch_bytes = batch_bytes.max(batch.bytes().len());
+            batch_bytes = batch_bytes.max(expected);
             continue;
         }
-        write_batch(&mut out, &batch, log)?;
+        batch::write(&mut out, &batch, log)?;
         batch_bytes = batch_bytes.max(out.len() - before);
         is_full = before > 0 && out.len() > limit;
-        match is_full {
-            true => out.truncate(before),
-            false => next = batch.offsets().end,
+        if is_full {
+            out.truncate(before);
+        } else {
+            next = batch.offsets().end;
+            plain_bytes += batch.plain_len();
         }
     }
-    Ok(Chunk { batches: out.into(), has_records: next > from, next, bounds, batch_bytes })
-}
-
-/// Writes the requested records of a batch. The ones before them may have been trimmed.
-fn write_batch(out: &mut Vec<u8>, batch: &ReadBatch, log: &Log) -> Result<(), Refusal> {
-    let append_time = log.partition.log_append_time;
-    let offsets = batch.offsets();
-    let mut writer = BatchWriter::new(out, signed(offsets.start), append_time);
-    writer.leader_epoch = log.partition.epochs.at(offsets.end.saturating_sub(1));
-    let mut records = stored_records(batch.bytes());
-    for offset in batch.first_offset()..offsets.end {
-        let record = records.next().unwrap_or_else(|| Err(lacks(offset)))?;
-        if offset >= offsets.start {
-            let time = time_ms(append_time, record.timestamp_ms, batch.timestamp_ms());
-            writer.push_stored(signed(offset), time, &record);
-        }
+    *shape = Shape { batch_bytes, compression: plain_bytes as f64 / out.len().max(1) as f64 };
+    // The budget counts only the length.
+    if out.capacity() > 2 * out.len() {
+        out.shrink_to_fit();
     }
-    writer.finish();
-    Ok(())
-}
-
-pub(super) fn lacks(offset: u64) -> Refusal {
-    let message = format!("a stored batch lacks its record at offset {offset}");
-    Refusal::new(ResponseError::UnknownServerError, message)
-}
-
-/// The time that consumers see for a record.
-pub(super) fn time_ms(append_time: bool, own_ms: Option<i64>, appended_ms: u64) -> i64 {
-    own_ms.filter(|_| !append_time).unwrap_or(signed(appended_ms))
+    Ok(Chunk { batches: vec![out.into()], has_records: next > from, next, bounds })
 }
 
 /// Consecutive rows from the part of a table that its log no longer has.
@@ -156,7 +162,7 @@ impl Page {
 }
 
 /// Reads rows up to the log's start.
-async fn read_rows(log: &Log, Wanted { from, limit, .. }: Wanted) -> Result<Chunk, Refusal> {
+async fn read_rows(log: &Log, Wanted { from, limit }: Wanted) -> Result<Chunk, Refusal> {
     let append_time = log.partition.log_append_time;
     let (mut out, mut next) = (Vec::new(), from);
     let mut has_records = false;
@@ -179,7 +185,7 @@ async fn read_rows(log: &Log, Wanted { from, limit, .. }: Wanted) -> Result<Chun
     };
     writer.leader_epoch = log.partition.epochs.at(next.saturating_sub(1));
     writer.finish_at(signed(next) - 1);
-    Ok(Chunk { batch_bytes: out.len(), batches: out.into(), has_records, next, bounds })
+    Ok(Chunk { batches: vec![out.into()], has_records, next, bounds })
 }
 
 /// A row's size in Kafka's format, even if it begins a batch.
@@ -195,4 +201,18 @@ fn write_row(writer: &mut BatchWriter<'_>, row: &Row, append_time: bool) {
     let time = time_ms(append_time, row.record_timestamp_ms, row.timestamp_ms);
     let value = (!row.deleted).then_some(&row.value[..]);
     writer.push(signed(row.offset), time, Some(&row.key[..]), value, headers);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Shape;
+
+    #[test]
+    fn a_node_is_asked_for_the_plain_size_of_what_fits() {
+        let table =
+            [(0, 0.0, 1000), (100, 0.9, 900), (100, 6.0, 5400), (0, 500.0, 16_000), (2000, 6.0, 1)];
+        for (batch_bytes, compression, expected) in table {
+            assert_eq!(Shape { batch_bytes, compression }.plain_limit(1000), expected);
+        }
+    }
 }

@@ -1,93 +1,19 @@
 //! Which partitions get into an answer, and with how much.
 
-use std::sync::Arc;
-
 use futures::future::join_all;
-use kafka_protocol::{ResponseError, messages::fetch_request::FetchPartition};
+use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
     chunk::Chunk,
-    log::{Log, STEP_TIMEOUT, until},
-    memory::{MIB, Share, settle},
-    watch::Watch,
+    log::{STEP_TIMEOUT, until},
+    memory::{Memory, Share, settle},
+    slot::Slot,
 };
 use crate::{call::Call, refusal::Refusal};
 
-/// The most that one partition contributes to an answer, unless its first batch is larger.
-const MAX_PARTITION_BYTES: usize = 4 * MIB;
-
 /// How many partitions one request reads at the same time.
 const CONCURRENT_READS: usize = 16;
-
-/// One partition of a request.
-pub(super) struct Slot<'a> {
-    pub topic: &'a str,
-    pub index: i32,
-    /// The leader epoch that the client takes for the current one.
-    assumed_epoch: i32,
-    /// A negative offset is out of range, like this one.
-    pub offset: u64,
-    pub limit: usize,
-    /// The records from `offset` up to here have been counted towards `min_bytes`.
-    pub next: u64,
-    /// `None` until the first check.
-    pub source: Option<Result<(Log, Arc<Watch>), Refusal>>,
-    pub chunk: Option<(Chunk, Share)>,
-}
-
-impl<'a> Slot<'a> {
-    pub fn new(topic: &'a str, partition: &FetchPartition, max_bytes: usize) -> Self {
-        let offset = u64::try_from(partition.fetch_offset).unwrap_or(u64::MAX);
-        let limit = usize::try_from(partition.partition_max_bytes).unwrap_or(0);
-        let limit = limit.min(max_bytes).clamp(1, MAX_PARTITION_BYTES);
-        let index = partition.partition;
-        let assumed_epoch = partition.current_leader_epoch;
-        Self { topic, index, assumed_epoch, offset, limit, next: offset, source: None, chunk: None }
-    }
-
-    pub fn has_failed(&self) -> bool {
-        matches!(self.source, Some(Err(_)))
-    }
-
-    pub fn watched(&self) -> Option<&(Log, Arc<Watch>)> {
-        self.source.as_ref()?.as_ref().ok()
-    }
-
-    /// Finds the partition's log and its end. With `must_ask`, the end is current even by the strictest standard.
-    pub async fn check(&mut self, call: &Call, must_ask: bool, deadline: Instant) {
-        if !self.has_failed() {
-            self.source = Some(until(deadline, self.find(call, must_ask)).await);
-        }
-    }
-
-    async fn find(&self, call: &Call, must_ask: bool) -> Result<(Log, Arc<Watch>), Refusal> {
-        let watches = &call.gateway.fetcher.watches;
-        let log = Log::of(call, self.topic, self.index).await?;
-        let suffices = |watch: &Arc<Watch>| watch.is_trusted() && self.offset <= watch.bounds().end;
-        // If the epochs differ, the cache may be the one that is behind.
-        let agrees = log.partition.epochs.check(self.assumed_epoch).is_ok();
-        if !must_ask
-            && agrees
-            && let Some(watch) = watches.get(&log).filter(suffices)
-        {
-            return Ok((log, watch));
-        }
-        // Only a linearizable read may declare an offset out of range, because consumers then skip or repeat records.
-        let (log, bounds) = Box::pin(Log::locate(call, self.topic, self.index)).await?;
-        log.partition.epochs.check(self.assumed_epoch)?;
-        if self.offset > bounds.end && log.may_lag() {
-            let message = format!("the copy has only reached offset {}", bounds.end);
-            return Err(Refusal::new(ResponseError::RequestTimedOut, message));
-        }
-        if self.offset > bounds.end {
-            let message = format!("the log ends at offset {}", bounds.end);
-            return Err(Refusal::new(ResponseError::OffsetOutOfRange, message));
-        }
-        let watch = watches.start(&log, bounds);
-        Ok((log, watch))
-    }
-}
 
 #[derive(Default)]
 pub(super) struct Gathered {
@@ -97,43 +23,51 @@ pub(super) struct Gathered {
     pub is_full: bool,
 }
 
-/// Reads the partitions that have records past `Slot::next`, in order, until `max_bytes` are reached.
+/// A partition whose records will be in the answer, if they fit.
+struct Planned {
+    /// The records, if they need no read.
+    kept: Option<Chunk>,
+    limit: usize,
+    share: Share,
+}
+
+/// Gets the records past `Slot::next`, in the order of the slots, until `requested_bytes` are reached.
 ///
-/// The first batch is taken whatever its size. So is each partition's first batch, if it fits into `max_bytes`.
-pub(super) async fn gather(call: &Call, slots: &mut [Slot<'_>], max_bytes: usize) -> Gathered {
+/// The first batch is taken whatever its size. So is each partition's first batch, if it fits into the answer.
+pub(super) async fn gather(call: &Call, slots: &mut [Slot], requested_bytes: usize) -> Gathered {
     let memory = &call.gateway.fetcher.memory;
-    let max_bytes = max_bytes.min(memory.answer_bytes());
+    let max_bytes = requested_bytes.min(memory.answer_bytes());
     let deadline = Instant::now() + STEP_TIMEOUT;
     let mut pending = Vec::new();
     for slot in slots {
-        if let Some((log, watch)) = slot.watched()
-            && slot.next < watch.bounds().end
-        {
-            let (log, watch) = (log.clone(), watch.clone());
-            pending.push((slot, log, watch));
+        if slot.watched().is_some_and(|(_, watch)| slot.next < watch.bounds().end) {
+            pending.push(slot);
         }
     }
     let mut pending = pending.into_iter().peekable();
-    let (mut gathered, mut used) = (Gathered::default(), 0);
+    let mut gathered = Gathered::default();
+    let mut used = 0;
     let mut has_room = true;
     while has_room && pending.peek().is_some() && Instant::now() < deadline {
         // Most partitions have far less than their limit, so what one wave leaves goes to the next.
-        let (mut wave, mut planned) = (Vec::new(), used);
+        let mut wave = Vec::new();
+        let mut planned = used;
         while wave.len() < CONCURRENT_READS
-            && let Some((slot, _, watch)) = pending.peek()
+            && let Some(slot) = pending.peek()
         {
             let left = max_bytes.saturating_sub(planned);
-            let Some(limit) = allowance(slot.limit, planned, left, wave.is_empty()) else { break };
-            let estimate = watch.estimate(limit);
-            let share = match planned {
-                0 => timeout_at(deadline, memory.reserve(estimate)).await.ok(),
-                _ => memory.try_reserve(estimate),
-            };
-            let Some(share) = share else { break };
-            let Some((slot, log, watch)) = pending.next() else { break };
-            planned += estimate;
+            let limit = slot.limit_within(requested_bytes);
+            let Some(limit) = allowance(limit, planned, left, wave.is_empty()) else { break };
+            let wait_until = (planned == 0).then_some(deadline);
+            let Some(plan) = plan(slot, limit, memory, wait_until).await else { break };
+            let Some(slot) = pending.next() else { break };
+            planned += plan.share.num_permits();
             wave.push(async move {
-                let chunk = until(deadline, watch.read(&log, slot.next, limit)).await;
+                let Planned { kept, limit, share } = plan;
+                let chunk = match kept {
+                    Some(chunk) => Ok(chunk),
+                    None => Box::pin(until(deadline, read(call, slot, limit))).await,
+                };
                 (slot, share, chunk)
             });
         }
@@ -142,16 +76,11 @@ pub(super) async fn gather(call: &Call, slots: &mut [Slot<'_>], max_bytes: usize
             let chunk = match chunk {
                 Ok(chunk) => chunk,
                 Err(refusal) => {
-                    if refusal.error == ResponseError::OffsetOutOfRange
-                        && let Some((log, _)) = slot.watched()
-                    {
-                        call.gateway.fetcher.gaps.note(call, log, slot.next);
-                    }
                     slot.source = Some(Err(refusal));
                     continue;
                 }
             };
-            let bytes = chunk.batches.len();
+            let bytes = chunk.bytes();
             let fits = used == 0 || used + bytes <= max_bytes;
             // If the memory is missing, the next attempt has a better estimate and waits for it.
             let Some(share) = settle(share, bytes).filter(|_| fits) else {
@@ -161,11 +90,42 @@ pub(super) async fn gather(call: &Call, slots: &mut [Slot<'_>], max_bytes: usize
             used += bytes;
             gathered.bytes += if chunk.has_records { bytes } else { 0 };
             gathered.is_full |= chunk.next < chunk.bounds.end;
-            (slot.next, slot.chunk) = (chunk.next, Some((chunk, share)));
+            slot.next = chunk.next;
+            slot.chunk = Some((chunk, share));
         }
     }
     gathered.is_full |= used > 0 && (!has_room || pending.peek().is_some());
     gathered
+}
+
+/// Reserves the memory for a partition's records. `None` if there is not enough.
+async fn plan(
+    slot: &Slot,
+    limit: usize,
+    memory: &Memory,
+    wait_until: Option<Instant>,
+) -> Option<Planned> {
+    let (_, watch) = slot.watched().expect("a partition with records is watched");
+    if let Some(chunk) = watch.kept(slot.next, limit)
+        && let Some(share) = memory.try_reserve_for_kept(chunk.bytes())
+    {
+        return Some(Planned { kept: Some(chunk), limit, share });
+    }
+    let estimate = watch.estimate(limit);
+    let share = match wait_until {
+        Some(deadline) => timeout_at(deadline, memory.reserve(estimate)).await.ok()?,
+        None => memory.try_reserve(estimate)?,
+    };
+    Some(Planned { kept: None, limit, share })
+}
+
+async fn read(call: &Call, slot: &Slot, limit: usize) -> Result<Chunk, Refusal> {
+    let (log, watch) = slot.watched().expect("a partition with records is watched");
+    let chunk = watch.read(log, slot.next, limit).await;
+    if chunk.as_ref().is_err_and(|refusal| refusal.error == ResponseError::OffsetOutOfRange) {
+        call.gateway.fetcher.gaps.note(call, log, slot.next);
+    }
+    chunk
 }
 
 /// The limit for a partition's read, if the answer has `planned` bytes and room for `left` more. `None`: not in this

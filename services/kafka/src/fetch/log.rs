@@ -16,6 +16,9 @@ use crate::{
 /// the ten seconds that the least patient clients allow.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The first version of Fetch whose answers may have zstd (KIP-110).
+const ZSTD_FROM_VERSION: i16 = 10;
+
 /// The first offset that a log holds, and the offset of its next record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Bounds {
@@ -36,6 +39,8 @@ pub(super) struct Log {
     pub caller: Arc<Caller>,
     pub partition: Partition,
     pub level: Level,
+    /// In a fetch: whether the client can decompress zstd.
+    pub takes_zstd: bool,
 }
 
 impl Log {
@@ -43,7 +48,8 @@ impl Log {
     pub async fn of(call: &Call, topic: &str, index: i32) -> Result<Self, Refusal> {
         let partition = call.gateway.topics.partition(call, topic, index).await?;
         let level = topics::level_of(call, partition.is_copy);
-        Ok(Self { caller: call.caller.clone(), partition, level })
+        let takes_zstd = call.version >= ZSTD_FROM_VERSION;
+        Ok(Self { caller: call.caller.clone(), partition, level, takes_zstd })
     }
 
     /// The log of a partition and its current bounds, even if the topic was just created anew.

@@ -1,4 +1,4 @@
-//! One budget for the records that are being read, were read ahead, or wait to be sent.
+//! The budget for the records that are being read, were read ahead, or wait to be sent.
 
 use std::sync::Arc;
 
@@ -6,9 +6,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) const MIB: usize = 1024 * 1024;
 
-/// Records exist twice for a moment, when they are converted and when the answer is encoded. So the peak can be up to
-/// twice as high.
+/// Records exist twice for a moment, while they are converted. So the peak can be up to twice as high.
 const BUDGET_BYTES: usize = 40 * MIB;
+
+/// In addition, for answers that need no read. So consumers that keep up don't wait for those that replay.
+const KEPT_BUDGET_BYTES: usize = 8 * MIB;
 
 /// The most records in one answer, unless its first batch is larger.
 const MAX_ANSWER_BYTES: usize = 8 * MIB;
@@ -19,11 +21,17 @@ const MIN_ANSWER_BYTES: usize = 64 * 1024;
 /// A part of the budget, in bytes.
 pub(super) type Share = OwnedSemaphorePermit;
 
-pub(super) struct Memory(Arc<Semaphore>);
+pub(super) struct Memory {
+    general: Arc<Semaphore>,
+    for_kept: Arc<Semaphore>,
+}
 
 impl Default for Memory {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BUDGET_BYTES)))
+        Self {
+            general: Arc::new(Semaphore::new(BUDGET_BYTES)),
+            for_kept: Arc::new(Semaphore::new(KEPT_BUDGET_BYTES)),
+        }
     }
 }
 
@@ -31,22 +39,33 @@ impl Memory {
     /// How large the next answer may be. Each leaves most of the free memory to others, so a few consumers that stop
     /// reading from their sockets can't stall the rest.
     pub fn answer_bytes(&self) -> usize {
-        (self.0.available_permits() / 4).clamp(MIN_ANSWER_BYTES, MAX_ANSWER_BYTES)
+        (self.general.available_permits() / 4).clamp(MIN_ANSWER_BYTES, MAX_ANSWER_BYTES)
     }
 
     /// Waits for a share. The caller must not hold another one, or requests could wait for each other.
     pub async fn reserve(&self, bytes: usize) -> Share {
-        let share = self.0.clone().acquire_many_owned(permits(bytes)).await;
+        let share = self.general.clone().acquire_many_owned(permits(bytes)).await;
         share.expect("the semaphore is never closed")
     }
 
     pub fn try_reserve(&self, bytes: usize) -> Option<Share> {
-        self.0.clone().try_acquire_many_owned(permits(bytes)).ok()
+        self.general.clone().try_acquire_many_owned(permits(bytes)).ok()
+    }
+
+    /// A share for records that are in memory already. An answer keeps them there after their eviction.
+    pub fn try_reserve_for_kept(&self, bytes: usize) -> Option<Share> {
+        let share = self.for_kept.clone().try_acquire_many_owned(permits(bytes));
+        share.ok().or_else(|| self.try_reserve(bytes))
+    }
+
+    /// Whether requests wait for memory, or get much smaller answers than usual.
+    pub fn is_scarce(&self) -> bool {
+        self.general.available_permits() < BUDGET_BYTES / 8
     }
 
     /// A share for work that no request waits for. Such work leaves half of the budget alone.
     pub fn try_spare(&self, bytes: usize) -> Option<Share> {
-        let is_plenty = self.0.available_permits() >= BUDGET_BYTES / 2 + bytes;
+        let is_plenty = self.general.available_permits() >= BUDGET_BYTES / 2 + bytes;
         is_plenty.then(|| self.try_reserve(bytes))?
     }
 }
@@ -69,7 +88,7 @@ mod tests {
     #[test]
     fn a_share_is_corrected_in_both_directions_but_never_past_the_budget() {
         let memory = Memory::default();
-        let used = || BUDGET_BYTES - memory.0.available_permits();
+        let used = || BUDGET_BYTES - memory.general.available_permits();
         let share = settle(memory.try_reserve(MIB).unwrap(), 10).unwrap();
         assert_eq!(used(), 10);
         let share = settle(share, 5 * MIB).unwrap();
@@ -79,6 +98,16 @@ mod tests {
         assert!(settle(share, 5 * MIB + 1).is_none());
         drop(rest);
         assert_eq!(used(), 0);
+    }
+
+    #[test]
+    fn replays_leave_memory_for_consumers_that_keep_up() {
+        let memory = Memory::default();
+        assert!(!memory.is_scarce());
+        let _replays = memory.try_reserve(BUDGET_BYTES).unwrap();
+        assert!(memory.is_scarce());
+        let live: Vec<_> = std::iter::from_fn(|| memory.try_reserve_for_kept(MIB)).collect();
+        assert_eq!(live.len() * MIB, KEPT_BUDGET_BYTES);
     }
 
     #[test]

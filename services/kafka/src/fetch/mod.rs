@@ -1,29 +1,42 @@
 //! Fetch, ListOffsets and OffsetForLeaderEpoch.
 //!
-//! Every read is linearizable and made with the caller's credentials. So no replica can show a consumer an older log
-//! than it has seen, and the cluster authorizes every answer that has records. Only a mirror's
+//! Every read and tail is linearizable and made with the caller's credentials. So no replica can show a consumer an
+//! older log than it has seen, and the cluster authorizes every record for the caller that gets it. Only a mirror's
 //! copies can have a weaker level, if the operator chooses one.
 //!
 //! | module | holds |
 //! |---|---|
 //! | `poll` | Fetch: when to answer |
+//! | `sessions`, `session`, `slot` | all fetch sessions, the partitions of one, and one partition |
+//! | `news` | the partitions of a session that need attention |
 //! | `gather` | which partitions get into an answer, and with how much |
+//! | `response` | the encoding of an answer |
 //! | `offsets` | ListOffsets and OffsetForLeaderEpoch |
 //! | `archived` | where a replay begins in a log with archive reads |
 //! | `log` | a partition's log as one caller sees it, and the errors that consumers understand |
-//! | `watch` | where a log ends, known without asking |
-//! | `chunk` | records and rows as Kafka's batches |
+//! | `watch`, `follow` | what is known of a log without asking, and the tail that keeps it current |
+//! | `recent` | the newest batches of all watched logs |
+//! | `chunk` | reading records and rows |
+//! | `batch` | a stored batch in Kafka's format |
 //! | `ahead` | reading for a consumer's next request |
-//! | `memory` | the budget for all of these records |
+//! | `memory` | the budget for reads and answers |
 
 mod ahead;
 mod archived;
+mod batch;
 mod chunk;
+mod follow;
 mod gather;
 mod log;
 mod memory;
+mod news;
 mod offsets;
 mod poll;
+mod recent;
+mod response;
+mod session;
+mod sessions;
+mod slot;
 mod watch;
 
 pub(crate) use self::{
@@ -40,4 +53,16 @@ pub(crate) struct Fetcher {
     watches: watch::Watches,
     gaps: archived::Gaps,
     memory: memory::Memory,
+    sessions: sessions::Sessions,
+}
+
+impl Fetcher {
+    pub fn is_short_of_memory(&self) -> bool {
+        self.memory.is_scarce()
+    }
+
+    /// Stops serving the records below `start` from memory, even before the log's tails report the trim.
+    pub fn note_trim(&self, log: &str, incarnation: u64, start: u64) {
+        self.watches.observe(log, incarnation, log::Bounds { start, end: start, rows_from: None });
+    }
 }

@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 use super::{
     CONCURRENT_CHECKS, archived,
-    chunk::{Page, lacks, time_ms},
+    batch::{lacks, time_ms},
+    chunk::Page,
     log::{Bounds, Log, STEP_TIMEOUT, refusal, report, signed, until},
     memory::MIB,
 };
@@ -147,9 +148,8 @@ impl<'a> Question<'a> {
         let locate = Log::locate(call, self.topic, self.index);
         let (log, bounds) = until(Instant::now() + STEP_TIMEOUT, locate).await?;
         // A fetch that follows must not report a lower watermark.
-        if let Some(watch) = call.gateway.fetcher.watches.get(&log) {
-            watch.observe(bounds);
-        }
+        let watches = &call.gateway.fetcher.watches;
+        watches.observe(&log.partition.log, log.partition.incarnation, bounds);
         let epochs = &log.partition.epochs;
         epochs.check(self.assumed_epoch)?;
         Ok(match self.wanted {

@@ -1,218 +1,356 @@
-//! Where a log ends, known without asking. A task follows each log that is being fetched, with a tail that carries no
-//! records. All connections of a caller share it. Callers share nothing, because their permissions differ.
+//! Where a log ends, and its newest records, known without asking. All connections of a caller share a watch. Callers
+//! share no records, because their permissions differ.
 
 use std::{
-    collections::HashMap,
-    sync::{Arc, Weak},
+    collections::{BTreeMap, HashMap},
+    mem,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
-use kafka_protocol::ResponseError;
+use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_client::{Error, TailEvent};
-use tokio::{
-    sync::{Semaphore, watch},
-    time::{Instant, sleep},
-};
+use tokio::time::Instant;
 
 use super::{
     ahead::Ahead,
-    log::{Bounds, Log, STEP_TIMEOUT, until},
+    chunk::Chunk,
+    follow::{Tails, follow},
+    log::{Bounds, Log},
+    news::{News, PartitionName},
+    recent::Recent,
 };
-
-/// Each tail costs about 30 KiB. The SDK spreads them over four connections, and nodes allow 1,000 streams on each.
-const MAX_TAILS: usize = 2048;
-
-/// How often a log is checked while it has no tail.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A tail's headers come every second. When they stay away, for example because there is no quorum or this process was
 /// paused, requests ask the cluster themselves.
-const TRUSTED_FOR: Duration = Duration::from_secs(3);
+pub(super) const TRUSTED_FOR: Duration = Duration::from_secs(3);
+
+/// A node authorizes each batch when it sends it. The batch then counts as in flight to the consumers for this long.
+/// A later request has to ask the cluster whether it may still get it.
+const IN_FLIGHT_FOR: Duration = Duration::from_millis(250);
 
 /// A watch ends when no request has used it for this long.
-const LINGER: Duration = Duration::from_secs(15);
+pub(super) const LINGER: Duration = Duration::from_secs(15);
 
-/// The caller's id, and the log's name and incarnation.
-type Key = (u64, Arc<str>, u64);
-type ByKey = Mutex<HashMap<Key, Arc<Watch>>>;
-
-fn key(log: &Log) -> Key {
-    (log.caller.id, log.partition.log.clone(), log.partition.incarnation)
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    incarnation: u64,
+    log: Arc<str>,
+    audience: Audience,
 }
 
-pub(super) struct Watches {
-    by_key: Arc<ByKey>,
-    tails: Arc<Semaphore>,
+/// Everything that decides which bytes a request gets from a log. The default is the lowest value.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Audience {
+    caller: u64,
+    leader_epoch: u32,
+    may_lag: bool,
+    log_append_time: bool,
+    takes_zstd: bool,
 }
 
-impl Default for Watches {
-    fn default() -> Self {
-        Self { by_key: Arc::default(), tails: Arc::new(Semaphore::new(MAX_TAILS)) }
+impl Key {
+    fn of(log: &Log) -> Self {
+        let partition = &log.partition;
+        let audience = Audience {
+            caller: log.caller.id,
+            leader_epoch: partition.epochs.current().cast_unsigned(),
+            may_lag: log.may_lag(),
+            log_append_time: partition.log_append_time,
+            takes_zstd: log.takes_zstd,
+        };
+        Self { incarnation: partition.incarnation, log: partition.log.clone(), audience }
     }
+}
+
+#[derive(Default)]
+pub(super) struct Watches {
+    by_key: Arc<Mutex<BTreeMap<Key, Arc<Watch>>>>,
+    next_id: AtomicU64,
+    recent: Arc<Mutex<Recent>>,
+    tails: Arc<Tails>,
 }
 
 impl Watches {
     pub fn get(&self, log: &Log) -> Option<Arc<Watch>> {
-        let watch = self.by_key.lock().get(&key(log))?.clone();
-        *watch.used.lock() = Instant::now();
+        let watch = self.by_key.lock().get(&Key::of(log))?.clone();
+        watch.state.lock().used = Instant::now();
         Some(watch)
     }
 
     /// The watch of a log whose bounds were just read.
     pub fn start(&self, log: &Log, bounds: Bounds) -> Arc<Watch> {
         let mut by_key = self.by_key.lock();
-        let watch = by_key.entry(key(log)).or_insert_with(|| {
-            let watch = Arc::new(Watch::new());
-            let all = Arc::downgrade(&self.by_key);
-            tokio::spawn(follow(log.clone(), watch.clone(), self.tails.clone(), all));
-            watch
-        });
-        watch.confirm(bounds, Duration::ZERO);
-        *watch.used.lock() = Instant::now();
+        let watch = by_key.entry(Key::of(log)).or_insert_with(|| self.spawn(log.clone(), bounds));
+        watch.confirm(bounds, Instant::now() + TRUSTED_FOR);
+        watch.state.lock().used = Instant::now();
         watch.clone()
+    }
+
+    fn spawn(&self, log: Log, bounds: Bounds) -> Arc<Watch> {
+        let id = self.next_id.fetch_add(1, Relaxed);
+        let watch = Arc::new(Watch::new(id, bounds, self.recent.clone()));
+        let followed = watch.clone();
+        let tails = self.tails.clone();
+        let all = Arc::downgrade(&self.by_key);
+        tokio::spawn(async move {
+            follow(&log, &followed, &tails).await;
+            if let Some(all) = all.upgrade() {
+                all.lock().remove(&Key::of(&log));
+            }
+            followed.end();
+        });
+        watch
+    }
+
+    /// Tells all watches of a log about bounds that a client is about to learn in another way.
+    pub fn observe(&self, log: &str, incarnation: u64, bounds: Bounds) {
+        let first = Key { incarnation, log: log.into(), audience: Audience::default() };
+        for (key, watch) in self.by_key.lock().range(first..) {
+            if key.incarnation != incarnation || *key.log != *log {
+                break;
+            }
+            watch.observe(bounds);
+        }
     }
 }
 
-#[derive(Clone, Copy)]
+/// What consumers have done with a log. It decides whether its tail carries records.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Demand {
+    pub bytes_from_memory: usize,
+    pub has_reached_end: bool,
+}
+
 struct State {
     bounds: Bounds,
     trusted_until: Instant,
     has_ended: bool,
+    used: Instant,
+    demand: Demand,
+    /// By the id of their [`Subscription`].
+    subscribers: HashMap<u64, (Arc<News>, PartitionName)>,
+    next_subscription: u64,
+}
+
+impl State {
+    fn notify(&mut self) {
+        for (_, (news, partition)) in self.subscribers.drain() {
+            news.add(partition);
+        }
+    }
 }
 
 pub(super) struct Watch {
-    /// Waiting requests are its receivers.
-    state: watch::Sender<State>,
-    used: Mutex<Instant>,
+    id: u64,
+    state: Mutex<State>,
+    recent: Arc<Mutex<Recent>>,
     pub ahead: Ahead,
 }
 
+/// Ends when it is dropped, or after one notification. So an abandoned session doesn't slow down appends.
+pub(super) struct Subscription {
+    watch: Arc<Watch>,
+    id: u64,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.watch.state.lock().subscribers.remove(&self.id);
+    }
+}
+
 impl Watch {
-    fn new() -> Self {
+    pub fn new(id: u64, bounds: Bounds, recent: Arc<Mutex<Recent>>) -> Self {
         let now = Instant::now();
-        let state = State { bounds: Bounds::default(), trusted_until: now, has_ended: false };
-        Self { state: watch::Sender::new(state), used: Mutex::new(now), ahead: Ahead::default() }
+        let state = State {
+            bounds,
+            trusted_until: now,
+            has_ended: false,
+            used: now,
+            demand: Demand::default(),
+            subscribers: HashMap::new(),
+            next_subscription: 0,
+        };
+        Self { id, state: Mutex::new(state), recent, ahead: Ahead::default() }
     }
 
     /// The highest bounds that were seen.
     pub fn bounds(&self) -> Bounds {
-        self.state.borrow().bounds
+        self.state.lock().bounds
     }
 
-    pub fn is_trusted(&self) -> bool {
-        let state = self.state.borrow();
-        !state.has_ended && Instant::now() < state.trusted_until
+    pub fn trusted_until(&self) -> Instant {
+        self.state.lock().trusted_until
+    }
+
+    /// Whether a request that `began` then may rely on the watch from `offset` on, without asking the cluster.
+    pub fn vouches_for(&self, offset: u64, began: Instant) -> bool {
+        let state = self.state.lock();
+        let is_trusted = !state.has_ended && Instant::now() < state.trusted_until;
+        let is_in_range = offset <= state.bounds.end;
+        drop(state);
+        let is_in_flight = |arrived: Instant| began < arrived + IN_FLIGHT_FOR;
+        is_trusted && is_in_range && self.arrival(offset).is_none_or(is_in_flight)
     }
 
     /// Notes bounds that the log had at some time. Answers can overtake each other, so lower ones are ignored.
     pub fn observe(&self, Bounds { start, end, rows_from }: Bounds) {
-        self.state.send_if_modified(|state| {
-            let known = state.bounds;
-            state.bounds = Bounds {
-                start: known.start.max(start),
-                end: known.end.max(end),
-                rows_from: known.rows_from.max(rows_from),
-            };
-            end > known.end
-        });
+        let mut state = self.state.lock();
+        let known = state.bounds;
+        state.bounds = Bounds {
+            start: known.start.max(start),
+            end: known.end.max(end),
+            rows_from: known.rows_from.max(rows_from),
+        };
+        if state.bounds != known {
+            state.notify();
+        }
     }
 
-    /// Notes bounds that were current `age` ago.
-    fn confirm(&self, bounds: Bounds, age: Duration) {
+    /// Notes bounds with a proven age.
+    pub fn confirm(&self, bounds: Bounds, trusted_until: Instant) {
         self.observe(bounds);
-        let until = Instant::now() + TRUSTED_FOR.saturating_sub(age);
-        self.state.send_if_modified(|state| {
-            state.trusted_until = state.trusted_until.max(until);
-            false
-        });
+        let mut state = self.state.lock();
+        state.trusted_until = state.trusted_until.max(trusted_until);
     }
 
-    /// Waits until the log has a record at `offset`, or the watch has ended.
-    pub async fn reaches(&self, offset: u64) {
-        let mut changes = self.state.subscribe();
-        let reached = changes.wait_for(|state| state.has_ended || state.bounds.end > offset).await;
-        reached.expect("the watch has the sender");
+    /// Makes requests ask the cluster until the next proof.
+    pub fn distrust(&self) {
+        self.state.lock().trusted_until = Instant::now();
     }
 
-    fn is_wanted(&self) -> bool {
-        self.state.receiver_count() > 0 || self.used.lock().elapsed() < LINGER
+    fn end(&self) {
+        let mut state = self.state.lock();
+        state.has_ended = true;
+        state.notify();
     }
 
-    /// Follows the log for as long as the watch is wanted.
-    async fn tail(&self, log: &Log) -> Result<(), Error> {
-        let tail = log.tail().offsets_only().timeout(STEP_TIMEOUT);
-        let mut tailer = tail.resume_timeout(Some(STEP_TIMEOUT)).open().await?;
-        loop {
-            match tailer.next().await? {
-                TailEvent::Advanced(end) => self.observe(Bounds { end, ..Bounds::default() }),
-                // After a header is the best moment to end: no message is likely to cross the stream's reset.
-                TailEvent::Header(_) if !self.is_wanted() => return Ok(()),
-                TailEvent::Header(header) => {
-                    self.confirm((&header).into(), tailer.age().unwrap_or(TRUSTED_FOR));
-                }
-                _ => {}
-            }
+    /// Adds the partition to `news` when the bounds change or the watch ends. That happens at once if the log has a
+    /// record at `offset`.
+    pub fn subscribe(
+        self: &Arc<Self>,
+        offset: u64,
+        news: &Arc<News>,
+        partition: PartitionName,
+    ) -> Option<Subscription> {
+        let mut state = self.state.lock();
+        if state.has_ended || state.bounds.end > offset {
+            news.add(partition);
+            return None;
         }
+        let id = state.next_subscription;
+        state.next_subscription += 1;
+        state.subscribers.insert(id, (news.clone(), partition));
+        Some(Subscription { watch: self.clone(), id })
     }
-}
 
-/// Keeps a watch current until it is not wanted, or the log can't be read any more. Errors are left to the requests,
-/// which ask the cluster themselves when the watch has ended or is not trusted.
-async fn follow(log: Log, watch: Arc<Watch>, tails: Arc<Semaphore>, all: Weak<ByKey>) {
-    while watch.is_wanted() {
-        if let Ok(_permit) = tails.try_acquire()
-            && Box::pin(watch.tail(&log)).await.is_ok()
-        {
-            break;
-        }
-        match Box::pin(until(Instant::now() + STEP_TIMEOUT, log.bounds())).await {
-            Ok(bounds) => watch.confirm(bounds, Duration::ZERO),
-            Err(refusal) if refusal.error == ResponseError::RequestTimedOut => {}
-            Err(_) => break,
-        }
-        sleep(POLL_INTERVAL).await;
+    /// Keeps a new batch. Requests are woken afterwards, so that they find it.
+    pub fn keep(&self, offsets: Range<u64>, batch: Bytes) {
+        let end = offsets.end;
+        self.recent.lock().insert(self.id, offsets, batch, Instant::now());
+        self.observe(Bounds { end, ..Bounds::default() });
     }
-    if let Some(all) = all.upgrade() {
-        all.lock().remove(&key(&log));
+
+    pub fn evict(&self) {
+        self.recent.lock().evict(Instant::now());
     }
-    watch.state.send_modify(|state| state.has_ended = true);
+
+    /// When the batch that begins at this offset arrived, if it is in memory.
+    pub fn arrival(&self, offset: u64) -> Option<Instant> {
+        self.recent.lock().arrival(self.id, offset)
+    }
+
+    /// Records from memory. The request must have asked the cluster, unless the watch [vouches](Self::vouches_for).
+    pub fn kept(&self, from: u64, limit: usize) -> Option<Chunk> {
+        let bounds = self.bounds();
+        let chunk = self.recent.lock().chunk(self.id, from, limit, bounds)?;
+        self.state.lock().demand.bytes_from_memory += chunk.bytes();
+        Some(chunk)
+    }
+
+    pub fn note_consumer_at_end(&self) {
+        self.state.lock().demand.has_reached_end = true;
+    }
+
+    /// The demand since the last call.
+    pub fn take_demand(&self) -> Demand {
+        mem::take(&mut self.state.lock().demand)
+    }
+
+    pub fn is_wanted(&self) -> bool {
+        self.state.lock().used.elapsed() < LINGER
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
     use tokio::time::advance;
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn bounds_never_go_back_and_only_new_records_wake_a_request() {
-        let watch = Watch::new();
-        watch.confirm(Bounds { start: 3, end: 7, rows_from: None }, Duration::ZERO);
-        assert!(watch.reaches(6).now_or_never().is_some());
-        let mut waiting = Box::pin(watch.reaches(7));
-        watch.confirm(Bounds { start: 2, end: 5, rows_from: None }, Duration::ZERO);
-        assert_eq!(watch.bounds(), Bounds { start: 3, end: 7, rows_from: None });
-        assert!((&mut waiting).now_or_never().is_none());
+    fn bounds(start: u64, end: u64) -> Bounds {
+        Bounds { start, end, rows_from: None }
+    }
 
-        advance(LINGER).await;
-        assert!(watch.is_wanted(), "a request is waiting");
-        watch.observe(Bounds { start: 0, end: 8, rows_from: None });
-        assert!(waiting.now_or_never().is_some());
-        assert!(!watch.is_wanted());
+    fn trusted(bounds: Bounds) -> Arc<Watch> {
+        let watch = Watch::new(0, bounds, Arc::default());
+        watch.confirm(bounds, Instant::now() + TRUSTED_FOR);
+        Arc::new(watch)
+    }
+
+    #[test]
+    fn bounds_never_go_back_and_only_changes_wake_a_request() {
+        let watch = trusted(bounds(3, 7));
+        let news = Arc::new(News::default());
+        let subscribe =
+            |offset| watch.subscribe(offset, &news, PartitionName { topic: "t".into(), index: 0 });
+        assert!(subscribe(6).is_none());
+        assert_eq!(news.take().len(), 1);
+
+        let _waiting = subscribe(7);
+        watch.observe(bounds(2, 5));
+        assert_eq!((watch.bounds(), news.take().len()), (bounds(3, 7), 0));
+        watch.observe(bounds(0, 8));
+        assert_eq!(news.take().len(), 1);
+
+        drop(subscribe(8));
+        watch.observe(bounds(0, 9));
+        assert!(news.take().is_empty());
+        let _waiting = subscribe(9);
+        watch.end();
+        assert_eq!(news.take().len(), 1);
+        assert!(!watch.vouches_for(9, Instant::now()));
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_recent_proof_makes_a_watch_trusted() {
-        let watch = Watch::new();
-        let bounds = Bounds { start: 0, end: 1, rows_from: None };
-        watch.confirm(bounds, Duration::ZERO);
-        assert!(watch.is_trusted());
+        let watch = trusted(bounds(0, 1));
+        assert!(watch.vouches_for(1, Instant::now()) && !watch.vouches_for(2, Instant::now()));
         advance(TRUSTED_FOR).await;
         // What a paused process finds in its sockets.
-        watch.observe(Bounds { start: 0, end: 2, rows_from: None });
-        watch.confirm(bounds, TRUSTED_FOR);
-        assert!(!watch.is_trusted());
+        watch.keep(1..2, Bytes::from_static(b"batch"));
+        watch.confirm(bounds(0, 2), Instant::now());
+        assert!(!watch.vouches_for(1, Instant::now()));
+        assert!(watch.is_wanted());
+        advance(LINGER).await;
+        assert!(!watch.is_wanted());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_that_has_waited_needs_a_new_authorization() {
+        let watch = trusted(bounds(0, 0));
+        let began = Instant::now();
+        watch.keep(0..2, Bytes::from_static(b"batch"));
+        advance(IN_FLIGHT_FOR).await;
+        assert!(watch.vouches_for(0, began), "it arrived during this request");
+        assert!(!watch.vouches_for(0, Instant::now()));
+        assert!(watch.kept(0, 1).is_some());
+        watch.observe(bounds(1, 2));
+        assert!(watch.kept(0, 1).is_none(), "its first record was deleted");
     }
 }

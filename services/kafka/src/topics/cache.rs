@@ -168,6 +168,8 @@ struct Generations {
     old: Views,
     /// At least the number of views and logs in `young`.
     size: usize,
+    /// How often a topic was forgotten.
+    changes: u64,
 }
 
 impl Generations {
@@ -249,6 +251,12 @@ impl Topics {
         let mut generations = self.0.lock();
         generations.young.remove(topic);
         generations.old.remove(topic);
+        generations.changes += 1;
+    }
+
+    /// Rises whenever the results of earlier lookups must not be used any more.
+    pub fn changes(&self) -> u64 {
+        self.0.lock().changes
     }
 
     fn view(&self, call: &Call, topic: &str) -> Result<Arc<View>, Refusal> {

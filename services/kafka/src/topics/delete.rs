@@ -92,6 +92,7 @@ async fn trim(call: &Call, topic: &Topic, asked: &DeleteRecordsPartition) -> Res
             .map_err(|_| Refusal::new(ResponseError::OffsetOutOfRange, "the offset is negative"))?,
     };
     let trimmed = client.trim_log(&log.name, before, Some(log.incarnation)).await?;
+    call.gateway.fetcher.note_trim(&log.name, log.incarnation, trimmed.start_offset);
     let cleanup = log.table.and_then(|table| table.limits?.cleanup);
     let earliest = cleanup.map_or(trimmed.start_offset, |cleanup| cleanup.first_offset.max(before));
     Ok(i64::try_from(earliest).unwrap_or(i64::MAX))

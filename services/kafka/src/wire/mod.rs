@@ -4,6 +4,7 @@
 mod apis;
 mod frame;
 mod layout;
+mod outgoing;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use kafka_protocol::{
 pub(crate) use self::{
     apis::api_versions,
     frame::{Budget, Frame, MAX_FRAME_BYTES},
+    outgoing::Outgoing,
 };
 
 /// Why a connection ends.

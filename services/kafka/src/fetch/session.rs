@@ -1,0 +1,148 @@
+//! The partitions that a consumer fetches. A request without a session gets one that ends with it.
+//!
+//! A request works only on the *active* partitions: those that it names, and those with news. Every other partition
+//! is at the end of its log, and subscribed to its watch.
+
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
+
+use kafka_protocol::messages::FetchRequest;
+use tokio::time::Instant;
+
+use super::{
+    news::{News, PartitionName},
+    slot::Slot,
+};
+
+/// All partitions are looked up this often, which finds changed settings and keeps their watches alive.
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+
+/// The memory of a session without partitions.
+const SESSION_BYTES: usize = 2048;
+
+/// The memory of a partition, apart from its topic's name. Hash tables can be half empty.
+const SLOT_BYTES: usize = 2 * size_of::<Slot>() + 128;
+
+/// What the lookups of a session's logs depend on.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Basis {
+    pub request_version: i16,
+    pub topic_changes: u64,
+}
+
+pub(super) struct Session {
+    /// In the order of their turns. Empty between requests.
+    pub active: Vec<Slot>,
+    resting: HashMap<PartitionName, Slot>,
+    news: Arc<News>,
+    next_turn: u64,
+    basis: Basis,
+    review_at: Instant,
+    bytes: usize,
+}
+
+impl Session {
+    pub fn new() -> Self {
+        Self {
+            active: Vec::new(),
+            resting: HashMap::new(),
+            news: Arc::default(),
+            next_turn: 0,
+            basis: Basis::default(),
+            review_at: Instant::now(),
+            bytes: SESSION_BYTES,
+        }
+    }
+
+    /// The memory that it takes between requests.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds or updates the partitions that a request names.
+    pub fn update(&mut self, request: &FetchRequest) {
+        assert!(self.active.is_empty(), "a session serves one request at a time");
+        let count: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+        // Without a session, partitions take turns by chance, even if a client always lists them in the same order.
+        let rotation = rand::random_range(0..count.max(1));
+        let mut position = 0;
+        for wanted in &request.topics {
+            // A copy, because the name in the request keeps its whole frame in memory.
+            let topic: Arc<str> = wanted.topic.as_str().into();
+            for partition in &wanted.partitions {
+                let name = PartitionName { topic: topic.clone(), index: partition.partition };
+                let turn = self.next_turn + ((position + rotation) % count) as u64;
+                let slot = self.resting.entry(name.clone()).or_insert_with(|| {
+                    self.bytes += SLOT_BYTES + topic.len();
+                    Slot::new(name.clone(), position, turn)
+                });
+                slot.update(partition);
+                self.news.add(name);
+                position += 1;
+            }
+        }
+        self.next_turn += count as u64;
+    }
+
+    /// Removes the partitions that a request wants forgotten.
+    pub fn forget(&mut self, request: &FetchRequest) {
+        for forgotten in &request.forgotten_topics_data {
+            let topic: Arc<str> = forgotten.topic.as_str().into();
+            for &index in &forgotten.partitions {
+                if self.resting.remove(&PartitionName { topic: topic.clone(), index }).is_some() {
+                    self.bytes -= SLOT_BYTES + topic.len();
+                }
+            }
+        }
+        if !request.forgotten_topics_data.is_empty() {
+            self.resting.shrink_to_fit();
+        }
+    }
+
+    /// Activates the partitions with news, or all of them if their logs have to be looked up again.
+    pub fn activate(&mut self, basis: Basis, needs_all: bool) {
+        let now = Instant::now();
+        let news = self.news.take();
+        if needs_all || basis != self.basis || now >= self.review_at {
+            self.basis = basis;
+            self.review_at = now + REVIEW_EVERY;
+            self.active.extend(self.resting.drain().map(|(_, slot)| slot));
+            for slot in self.active.iter_mut().filter(|slot| !slot.has_failed()) {
+                slot.source = None;
+            }
+        } else {
+            self.active.extend(news.iter().filter_map(|name| self.resting.remove(name)));
+        }
+        self.active.sort_by_cached_key(|slot| slot.turn);
+    }
+
+    /// Waits until a partition has news.
+    pub async fn wait(&mut self) {
+        for slot in &mut self.active {
+            slot.subscribe(&self.news);
+        }
+        self.news.wait().await;
+    }
+
+    /// Moves the partitions that get records to the end of the queue.
+    pub fn rotate(&mut self) {
+        for slot in self.active.iter_mut().filter(|slot| slot.chunk.is_some()) {
+            slot.turn = self.next_turn;
+            self.next_turn += 1;
+        }
+    }
+
+    /// Ends a request. Only the client advances an offset, so records are sent again until it does.
+    pub fn rest(&mut self) {
+        for mut slot in mem::take(&mut self.active) {
+            assert!(slot.chunk.is_none(), "a session holds no records between requests");
+            match slot.watched() {
+                // Leaving a partition out of an answer claims that its watermark is still valid.
+                Some((_, watch)) => self.review_at = self.review_at.min(watch.trusted_until()),
+                None => slot.source = None,
+            }
+            slot.next = slot.offset;
+            slot.subscribe(&self.news);
+            self.resting.insert(slot.name.clone(), slot);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! One partition of a session: what the client wants from it, and what it was told.
+
+use std::sync::Arc;
+
+use kafka_protocol::{ResponseError, messages::fetch_request::FetchPartition};
+use tokio::time::Instant;
+
+use super::{
+    chunk::Chunk,
+    log::{Log, until},
+    memory::{MIB, Share},
+    news::{News, PartitionName},
+    response::Watermarks,
+    watch::{Subscription, Watch},
+};
+use crate::{call::Call, refusal::Refusal, topics::NO_EPOCH};
+
+/// The most that one partition contributes to an answer, unless its first batch is larger.
+const MAX_PARTITION_BYTES: usize = 4 * MIB;
+
+/// How fresh a request's knowledge of its logs has to be.
+#[derive(Clone, Copy)]
+pub(super) struct Freshness {
+    /// When the request began.
+    pub began: Instant,
+    /// The logs' ends must be current even by the strictest standard.
+    pub must_ask: bool,
+}
+
+pub(super) struct Slot {
+    pub name: PartitionName,
+    /// Its place in the request that added it.
+    pub position: usize,
+    /// Partitions with lower turns get their records first.
+    pub turn: u64,
+    /// The leader epoch that the client takes for the current one.
+    assumed_epoch: i32,
+    /// A negative offset is out of range, like this one.
+    pub offset: u64,
+    limit: usize,
+    /// The records from `offset` up to here have been counted towards `min_bytes`.
+    pub next: u64,
+    /// `None` if the log has to be looked up.
+    pub source: Option<Result<(Log, Arc<Watch>), Refusal>>,
+    pub chunk: Option<(Chunk, Share)>,
+    /// What the last answer with this partition has reported.
+    pub reported: Option<Watermarks>,
+    subscription: Option<Subscription>,
+}
+
+impl Slot {
+    pub fn new(name: PartitionName, position: usize, turn: u64) -> Self {
+        Self {
+            name,
+            position,
+            turn,
+            assumed_epoch: NO_EPOCH,
+            offset: 0,
+            limit: 1,
+            next: 0,
+            source: None,
+            chunk: None,
+            reported: None,
+            subscription: None,
+        }
+    }
+
+    pub fn update(&mut self, wanted: &FetchPartition) {
+        let limit = usize::try_from(wanted.partition_max_bytes).unwrap_or(0);
+        self.limit = limit.clamp(1, MAX_PARTITION_BYTES);
+        self.offset = u64::try_from(wanted.fetch_offset).unwrap_or(u64::MAX);
+        self.next = self.offset;
+        self.assumed_epoch = wanted.current_leader_epoch;
+    }
+
+    /// The partition's limit in a request with this limit for the whole answer.
+    pub fn limit_within(&self, max_bytes: usize) -> usize {
+        self.limit.min(max_bytes).max(1)
+    }
+
+    pub fn has_failed(&self) -> bool {
+        matches!(self.source, Some(Err(_)))
+    }
+
+    pub fn watched(&self) -> Option<&(Log, Arc<Watch>)> {
+        self.source.as_ref()?.as_ref().ok()
+    }
+
+    /// Has the partition added to `news` as soon as it needs attention.
+    pub fn subscribe(&mut self, news: &Arc<News>) {
+        self.subscription = None;
+        let Some((_, watch)) = self.watched() else { return news.add(self.name.clone()) };
+        self.subscription = watch.subscribe(self.next, news, self.name.clone());
+    }
+
+    pub fn needs_check(&self, freshness: Freshness) -> bool {
+        match &self.source {
+            None => true,
+            Some(Ok((log, watch))) => !self.can_rely_on(log, watch, freshness),
+            Some(Err(_)) => false,
+        }
+    }
+
+    fn can_rely_on(&self, log: &Log, watch: &Watch, freshness: Freshness) -> bool {
+        // If the epochs differ, the cache may be the one that is behind.
+        let agrees = log.partition.epochs.check(self.assumed_epoch).is_ok();
+        !freshness.must_ask && agrees && watch.vouches_for(self.offset, freshness.began)
+    }
+
+    /// Finds the partition's log and its end.
+    pub async fn check(&mut self, call: &Call, freshness: Freshness, deadline: Instant) {
+        self.source = Some(until(deadline, self.find(call, freshness)).await);
+    }
+
+    async fn find(&self, call: &Call, freshness: Freshness) -> Result<(Log, Arc<Watch>), Refusal> {
+        let watches = &call.gateway.fetcher.watches;
+        let PartitionName { topic, index } = &self.name;
+        let log = Log::of(call, topic, *index).await?;
+        if let Some(watch) = watches.get(&log)
+            && self.can_rely_on(&log, &watch, freshness)
+        {
+            return Ok((log, watch));
+        }
+        // Only a linearizable read may declare an offset out of range, because consumers then skip or repeat records.
+        let (log, bounds) = Box::pin(Log::locate(call, topic, *index)).await?;
+        log.partition.epochs.check(self.assumed_epoch)?;
+        if self.offset > bounds.end && log.may_lag() {
+            let message = format!("the copy has only reached offset {}", bounds.end);
+            return Err(Refusal::new(ResponseError::RequestTimedOut, message));
+        }
+        if self.offset > bounds.end {
+            let message = format!("the log ends at offset {}", bounds.end);
+            return Err(Refusal::new(ResponseError::OffsetOutOfRange, message));
+        }
+        let watch = watches.start(&log, bounds);
+        Ok((log, watch))
+    }
+}
