@@ -2,7 +2,9 @@
 //! reader or a tailer) decides what to request then; this module decides when to stop retrying.
 
 use std::{
+    pin::Pin,
     sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll},
     time::Duration,
 };
 
@@ -52,14 +54,18 @@ enum Source {
     Shared(SharedTail),
 }
 
-impl Source {
-    fn get(&mut self) -> &mut (dyn Stream<Item = Result<ReadResponse>> + Send + Unpin) {
-        match self {
-            Self::Call(stream, _) => unlocked(stream),
-            Self::Shared(tail) => tail,
+impl Stream for Source {
+    type Item = Result<ReadResponse>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        match self.get_mut() {
+            Self::Call(stream, _) => unlocked(stream).poll_next_unpin(cx),
+            Self::Shared(tail) => tail.poll_next_unpin(cx),
         }
     }
+}
 
+impl Source {
     /// The next item, or `None` after `limit`. Cancel safe.
     async fn next_within(&mut self, limit: Duration) -> Option<Option<Result<ReadResponse>>> {
         match self {
@@ -181,7 +187,7 @@ impl Feed {
                 let since_progress = || {
                     self.client.shared.transport_to(&self.endpoint).since_progress(&self.endpoint)
                 };
-                next = slow_line::overtime(self.idle, since_progress, stream.get().next()).await;
+                next = slow_line::overtime(self.idle, since_progress, stream.next()).await;
             }
             match next {
                 Some(Some(Ok(message))) => {
@@ -231,7 +237,7 @@ impl Feed {
         self.load = None;
         if let Some(mut stream) = self.stream.take() {
             // How it ends does not matter.
-            let _ = runtime::timeout(END, stream.get().next()).await;
+            let _ = runtime::timeout(END, stream.next()).await;
         }
     }
 

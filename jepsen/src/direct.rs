@@ -7,6 +7,7 @@ mod copies;
 mod failure;
 mod read;
 mod table;
+mod tail;
 mod work;
 
 use std::time::Duration;

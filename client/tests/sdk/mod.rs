@@ -20,6 +20,7 @@ mod routes;
 mod service;
 mod session;
 mod shared_producer;
+mod shared_tails;
 mod silent_leader;
 mod slow;
 mod state;

@@ -2,7 +2,7 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use prost::Message;
 use quorate_jepsen_core::{
     ids::{Epoch, Moment, Offset, Stamp, hex},
@@ -18,7 +18,10 @@ use quorate_raft_node::{
     runtime,
 };
 use tokio::sync::oneshot;
-use tonic::{Request, Status};
+use tonic::{
+    Request, Status, Streaming,
+    codec::{Codec, EncodeBody},
+};
 
 use crate::{
     cluster, host,
@@ -187,6 +190,15 @@ where
 
 pub(crate) fn request<T>(body: T, limit: Duration) -> Request<T> {
     request_by(EVERYBODY, body, limit)
+}
+
+/// Requests in the form in which tonic passes them to a service.
+pub(crate) fn streaming<Q: Message + Default + 'static>(
+    requests: impl Stream<Item = Q> + Send + 'static,
+) -> Streaming<Q> {
+    let mut codec = tonic_prost::ProstCodec::<Q, Q>::default();
+    let body = EncodeBody::new_client(codec.encoder(), requests.map(Ok), None, None);
+    Streaming::new_request(codec.decoder(), body, None, None)
 }
 
 /// A request of a principal. Nodes don't look for one until there is a table of principals.

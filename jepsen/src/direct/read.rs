@@ -9,8 +9,7 @@ use quorate_jepsen_core::{
 };
 use quorate_proto::v1::{
     Consistency, Level, OnUnmet, ReadAnswer, ReadFrom, ReadHeader, ReadManyRequest, ReadRequest,
-    ReadResponse, TaggedRead, TailRequest, read_answer::Result as OnStream,
-    read_from::From as WireFrom,
+    ReadResponse, TaggedRead, read_answer::Result as OnStream, read_from::From as WireFrom,
 };
 use tonic::Status;
 
@@ -140,50 +139,6 @@ impl Direct {
                 Some((start, stamp)) => Ok(Answer::Trimmed { start, stamp }),
                 None => Err(self.learn(failure)),
             },
-        }
-    }
-
-    /// Follows a log from an offset on for some time. Returns what came; if nothing did because the first record
-    /// is gone, where the log begins.
-    ///
-    /// # Errors
-    /// The failure, if nothing came before it.
-    pub async fn tail(
-        &mut self,
-        log: &str,
-        from: Offset,
-        time: Duration,
-    ) -> Result<Answer, Failure> {
-        let message = TailRequest {
-            log: log.to_owned(),
-            from: Some(ReadFrom { from: Some(WireFrom::Offset(from.0)) }),
-            consistency: Some(Consistency {
-                level: Level::Eventual.into(),
-                ..Consistency::default()
-            }),
-            ..TailRequest::default()
-        };
-        let (mut batches, mut stamp) = (Vec::new(), None);
-        let following = async {
-            let mut stream = self.client().tail(message).await?.into_inner();
-            while let Some(message) = stream.message().await? {
-                stamp = stamp.or(message.header.as_ref().map(header_stamp));
-                for stored in message.batches {
-                    batches
-                        .push(batch_of(stored).map_err(|why| Status::data_loss(why.to_string()))?);
-                }
-            }
-            Ok::<(), Status>(())
-        };
-        let ended = tokio::time::timeout(time, following).await.unwrap_or(Ok(()));
-        let next_offset = batches.last().map_or(from, Batch::next_offset);
-        match ended.map_err(|status| Failure::of(&status)) {
-            // What came before the end of the stream is right all the same.
-            Err(failure) if batches.is_empty() => match failure.gone() {
-                Some((start, stamp)) => Ok(Answer::Trimmed { start, stamp }),
-                None => Err(self.learn(failure)),
-            },
-            _ => Ok(Answer::Read { batches, next_offset, stamp }),
         }
     }
 

@@ -33,6 +33,8 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
     let ack = || wire::Acknowledgement { log: name(), ..Default::default() };
     let read = || wire::ReadRequest { log: name(), ..Default::default() };
     let reads = vec![wire::TaggedRead { read: Some(read()), ..Default::default() }];
+    let tail = || wire::TailRequest { log: name(), ..Default::default() };
+    let tails = vec![wire::TaggedTail { tag: 1, tail: Some(tail()) }];
     let open = copy::Open { patterns: vec![name()], ..Default::default() };
     let logs = vec![copy::LogCopy { name: name(), ..Default::default() }];
     let link =
@@ -60,7 +62,8 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("DeleteCursor", wire::DeleteCursorRequest { log: name(), ..Default::default() }),
         row("Read", read()),
         row("ReadMany", wire::ReadManyRequest { reads }),
-        row("Tail", wire::TailRequest { log: name(), ..Default::default() }),
+        row("Tail", tail()),
+        row("TailMany", wire::TailManyRequest { open: tails, ..Default::default() }),
         row("GetKeys", wire::GetKeysRequest { log: name(), ..Default::default() }),
         row("ScanTable", wire::ScanTableRequest { log: name(), ..Default::default() }),
         row("SetTableLimits", wire::SetTableLimitsRequest { name: name(), ..Default::default() }),
@@ -134,6 +137,13 @@ pub(super) async fn refusal(
         let answer = wire::AppendStreamResponse::decode(answer).expect("an answer");
         return match answer.result {
             Some(Appended::Error(detail)) => Some(detail),
+            _ => None,
+        };
+    }
+    if path.ends_with("/TailMany") {
+        let answer = wire::TailManyResponse::decode(answer).expect("an answer").answers.pop();
+        return match answer.and_then(|answer| answer.result) {
+            Some(wire::tail_answer::Result::Error(detail)) => Some(detail),
             _ => None,
         };
     }

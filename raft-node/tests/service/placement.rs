@@ -77,7 +77,7 @@ fn moving(from: usize, to: usize) -> Change {
     Change::MoveReplica(MoveReplica { group: 1, from: from as u64 + 1, to: to as u64 + 1 })
 }
 
-async fn has_deleted(cluster: &Cluster, n: usize) {
+pub(super) async fn has_deleted(cluster: &Cluster, n: usize) {
     let look = async || match &replicas_on_disk(&cluster.data_dir(n)).unwrap()[..] {
         [_first] => Ok(()),
         all => Err(format!("{all:?}")),

@@ -100,15 +100,18 @@ fn sessions_tails_and_caches_follow_without_a_runner_and_other_logs_stay() {
         let table = client.session().table("t");
         table.put("k", "first").await.unwrap();
         let cache = client.table("t").cached().await.unwrap();
-        let mut tail = client.tail("t").consistency(any.clone()).open().await.unwrap();
+        let tail = client.tail("t").consistency(any.clone());
+        let mut tails = [tail.clone().open().await.unwrap(), tail.shared().open().await.unwrap()];
         for (to, from) in [(&us, &eu), (&eu, &us)] {
             switch(to, from);
             let offset = table.put("k", "next").await.unwrap().first_offset;
             assert_eq!(table.get("k", &any).await.unwrap().row.unwrap().offset, offset);
             client.append("local", ["stays"]).await.unwrap();
             let seen = async {
-                while !matches!(tail.next().await.unwrap(), TailEvent::Batch(_)) {}
-                assert_eq!(tail.next_offset(), Some(offset + 1));
+                for tail in &mut tails {
+                    while !matches!(tail.next().await.unwrap(), TailEvent::Batch(_)) {}
+                    assert_eq!(tail.next_offset(), Some(offset + 1));
+                }
                 loop {
                     let found = cache.get("k", &any).await.unwrap();
                     if found.local && found.row.unwrap().offset == offset {

@@ -10,7 +10,6 @@ use futures::{
     future::{self, AbortHandle, Abortable},
     stream::{self, BoxStream},
 };
-use prost::Message;
 use quorate_client::{Answers, Client, Endpoint, Error, Result, Transport};
 use quorate_proto::{
     admin::v1::{self as admin, admin_service_server::AdminService},
@@ -23,14 +22,12 @@ use quorate_raft_node::{
 };
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{
-    Request, Status, Streaming,
-    codec::{Codec, EncodeBody},
-};
+use tonic::{Request, Status};
 
 use crate::{
     cluster, host,
     node::{self, Node},
+    rpc,
     world::{self, ConnId, HostId},
 };
 
@@ -68,13 +65,6 @@ fn copies(node: &Node) -> Arc<Copies> {
 
 fn admins(node: &Node) -> Arc<Admin> {
     node.admin.clone()
-}
-
-/// Requests in the form in which tonic passes them to a service.
-fn streaming<Q: Message + Default + 'static>(requests: Arriving<Q>) -> Request<Streaming<Q>> {
-    let mut codec = tonic_prost::ProstCodec::<Q, Q>::default();
-    let body = EncodeBody::new_client(codec.encoder(), requests.map(Ok), None, None);
-    Request::new(Streaming::new_request(codec.decoder(), body, None, None))
 }
 
 impl Network {
@@ -176,7 +166,7 @@ macro_rules! transport {
             ) -> Result<Answers<$reply>> {
                 let requests = UnboundedReceiverStream::new(requests).boxed();
                 Ok(self.exchange((to, $changes), requests, $streamed, |at, requests| async move {
-                    Ok(at.$stream(streaming(requests)).await?.into_inner().boxed())
+                    Ok(at.$stream(Request::new(rpc::streaming(requests))).await?.into_inner().boxed())
                 }))
             })+
         }

@@ -12,6 +12,7 @@ pub mod pipes;
 pub mod principals;
 mod readers;
 pub mod recreated;
+mod tails;
 mod writers;
 
 use std::{cell::Cell, time::Duration};

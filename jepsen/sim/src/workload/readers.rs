@@ -9,7 +9,7 @@ use quorate_jepsen_core::{
 };
 use quorate_proto::v1 as wire;
 
-use super::{Client, recreated, stopped};
+use super::{Client, recreated, stopped, tails};
 use crate::{
     cluster,
     record::{self, Token},
@@ -82,7 +82,10 @@ impl Client {
         let linearizable = consistency.level() == wire::Level::Linearizable && !marked;
         let invoked = world::moment();
         let limit = Duration::from_millis(200 + self.seed.below(800));
-        let shown = rpc::read(node, request, limit).await;
+        let shown = match self.seed.one_in(8) {
+            true => tails::read(node, request, limit).await,
+            false => rpc::read(node, request, limit).await,
+        };
         // The first offset of a read of the last records is known only from its answer. So the call is
         // recorded afterwards, with the time when it was made.
         match shown {

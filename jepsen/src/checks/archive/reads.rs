@@ -54,7 +54,10 @@ pub async fn check(client: &Client, ledger: &Ledger, seed: &mut Seed) -> Result<
 }
 
 async fn tail(node: &Client, from: u64, end: u64) -> Result<Records> {
-    let mut tailer = node.tail(RETAINED).from_offset(from).open().await?;
+    let tail = node.tail(RETAINED).from_offset(from);
+    // The offset is random, so both kinds of tail get their turn.
+    let tail = if from.is_multiple_of(2) { tail.shared() } else { tail };
+    let mut tailer = tail.open().await?;
     let mut records = Records::new();
     while !records.contains_key(&(end - 1)) {
         if let TailEvent::Batch(batch) = tailer.next().await? {

@@ -28,14 +28,16 @@ pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
         for url in site.urls() {
             let node = guest.pinned_to(&guest.node_at(&url)?);
             let at = format!("{log} at {url}");
-            let open = async || {
-                node.read(&log).open().await?.collect().await?;
-                let mut tail = node.tail(&log).from_offset(last).open().await?;
-                next_batch(&mut tail).await?;
-                Ok(tail)
-            };
-            let tail = admin.context.until(&at, open).await?;
-            readers.push(Reader { node, log: log.clone(), tail, at });
+            for tail in [node.tail(&log), node.tail(&log).shared()] {
+                let open = async || {
+                    node.read(&log).open().await?.collect().await?;
+                    let mut tail = tail.clone().from_offset(last).open().await?;
+                    next_batch(&mut tail).await?;
+                    Ok(tail)
+                };
+                let tail = admin.context.until(&at, open).await?;
+                readers.push(Reader { node: node.clone(), log: log.clone(), tail, at: at.clone() });
+            }
         }
     }
 
