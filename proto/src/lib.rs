@@ -76,3 +76,6 @@ pub const TAIL_CREDIT_BYTES: u32 = 1024 * 1024;
 
 /// The most tails that one `TailManyRequest` may open.
 pub const MAX_TAILS_PER_REQUEST: usize = 1024;
+
+/// The most tails on all `TailMany` streams of a connection. Each has a task, and takes a view for each header.
+pub const MAX_SHARED_TAILS: usize = 16 * 1024;

@@ -1,7 +1,5 @@
 //! Reads: their required consistency and their results.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use quorate_jepsen_core::{
     ids::{Incarnation, Node, Offset},

@@ -55,9 +55,6 @@ impl Backlog {
 pub struct TailSlots(Arc<Semaphore>);
 
 impl TailSlots {
-    /// Each tail has a task, and takes a view for each of its headers.
-    pub const LIMIT: usize = 16 * 1024;
-
     pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
         self.0.clone().try_acquire_owned().ok()
     }
@@ -65,7 +62,7 @@ impl TailSlots {
 
 impl Default for TailSlots {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(Self::LIMIT)))
+        Self(Arc::new(Semaphore::new(quorate_proto::MAX_SHARED_TAILS)))
     }
 }
 

@@ -3,14 +3,14 @@
 use std::{collections::VecDeque, ops::Range};
 
 use quorate_proto::{
-    MAX_TAILS_PER_REQUEST, TAIL_CREDIT_BYTES,
+    MAX_SHARED_TAILS, MAX_TAILS_PER_REQUEST, TAIL_CREDIT_BYTES,
     v1::{
         DeleteLogRequest, ErrorKind, ReadResponse, TaggedTail, TailAnswer, TailCredit,
         TailManyRequest, TailManyResponse, TailRequest, TrimLogRequest,
         tail_answer::Result as Answer,
     },
 };
-use quorate_raft_node::{connections::TailSlots, runtime};
+use quorate_raft_node::runtime;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
@@ -169,14 +169,14 @@ async fn the_streams_of_a_connection_share_a_limit_and_free_it_when_they_end() {
     let (_cluster, mut logs, mut full) = following(&[]).await;
     create(&mut logs, "a").await;
     let mut messages = 0;
-    for first in (0..TailSlots::LIMIT as u64).step_by(MAX_TAILS_PER_REQUEST) {
+    for first in (0..MAX_SHARED_TAILS as u64).step_by(MAX_TAILS_PER_REQUEST) {
         full.open(first..first + MAX_TAILS_PER_REQUEST as u64, "a");
         for _ in 0..MAX_TAILS_PER_REQUEST {
             assert!(matches!(full.next().await.unwrap().result, Some(Answer::Ok(_))));
             messages += usize::from(full.answers.is_empty());
         }
     }
-    assert!(messages < TailSlots::LIMIT, "answers that are ready together share a message");
+    assert!(messages < MAX_SHARED_TAILS, "answers that are ready together share a message");
     let mut other = Tails::at(&mut logs).await;
     other.open(0..1, "a");
     assert_eq!(other.answer(0).await, Err(ErrorKind::ResourceExhausted));

@@ -12,7 +12,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_proto::{
-    MAX_TAILS_PER_REQUEST,
+    MAX_SHARED_TAILS, MAX_TAILS_PER_REQUEST,
     v1::{
         ErrorKind, TaggedTail, TailAnswer, TailManyRequest, TailManyResponse, TailRequest,
         tail_answer::Result as Answer,
@@ -220,7 +220,7 @@ async fn admit(
 }
 
 fn too_many_tails() -> ApiError {
-    let limit = TailSlots::LIMIT;
+    let limit = MAX_SHARED_TAILS;
     let why =
         format!("this connection carries {limit} shared tails; end some, or use another client");
     ApiError::of(ErrorKind::ResourceExhausted, why).overloaded("shared_tails", limit as u64)
