@@ -65,7 +65,8 @@ limits! {
     Edge MAX_RECORD_BYTES as "record_bytes": usize = 1024 * 1024;
 
     /// Largest serialized batch, bytes. A batch is atomic, stored as one value, and held in memory
-    /// as a whole at every step. So this bounds the memory of one request.
+    /// as a whole at every step. So this bounds the memory of one request. Like all limits, it
+    /// counts a compressed batch with its uncompressed size.
     Edge MAX_BATCH_BYTES as "batch_bytes": usize = 4 * 1024 * 1024;
 
     /// Most records in one batch. Bounds the work of reading a single record.

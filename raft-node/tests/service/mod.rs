@@ -32,6 +32,7 @@ mod message_sizes;
 mod metrics;
 mod moved_replicas;
 mod outdated_rules;
+mod packed;
 mod placement;
 mod proxy;
 mod quotas;
