@@ -140,11 +140,11 @@ async fn a_bomb_or_a_malformed_batch_costs_one_refused_request() {
     for (number, answer) in answers.into_iter().enumerate() {
         let Answer::Error(error) = answer else { panic!("part {number} was accepted") };
         let found = (error.kind(), error.effect(), error.retryable);
-        assert_eq!(found, (ErrorKind::InvalidArgument, Effect::None, false), "{number}: {error:?}");
+        assert_eq!(found, (ErrorKind::Invalid, Effect::None, false), "{number}: {error:?}");
     }
     let parts = vec![packed_part(zstd(&good)); 16];
     let many = logs.append_multi(AppendMultiRequest { parts, ..Default::default() }).await;
-    assert_eq!(refused(many, ErrorKind::InvalidArgument).limit, "multi_bytes");
+    assert_eq!(refused(many, ErrorKind::Invalid).limit, "multi_bytes");
     assert!(contents(&stored(&mut logs).await) == [good]);
     assert!(cluster.memory_kb(0) < before_kb + (128 << 10));
 }
@@ -203,7 +203,7 @@ async fn permissions_and_quotas_apply_as_to_the_plain_batch() {
     let conditions = Some(AppendConditions { keys, ..Default::default() });
     let parts = vec![to("orders/eu"), AppendPart { conditions, ..to("prices") }];
     let both = by("billing", AppendMultiRequest { parts, ..Default::default() });
-    refused(logs.append_multi(both).await, ErrorKind::PermissionDenied);
+    refused(logs.append_multi(both).await, ErrorKind::NotAllowed);
 
     logs.append(by("billing", request(to("orders/eu")))).await.expect("it goes into debt");
     let second = logs.append(by("billing", request(to("orders/eu")))).await;

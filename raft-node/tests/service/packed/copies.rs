@@ -67,7 +67,7 @@ async fn a_copy_is_checked_and_limited_as_if_it_were_plain() {
     }
     let batches = export(&cluster, LOG, BOTH).await;
     let damaged = StoredBatch { batch_crc32c: 1, ..batches[0].clone() };
-    refused(copy(&cluster, "damaged", vec![damaged]).await, ErrorKind::InvalidArgument);
-    let error = refused(copy(&cluster, "large", batches).await, ErrorKind::InvalidArgument);
+    refused(copy(&cluster, "damaged", vec![damaged]).await, ErrorKind::Invalid);
+    let error = refused(copy(&cluster, "large", batches).await, ErrorKind::Invalid);
     assert_eq!(error.limit, "copy_bytes");
 }
