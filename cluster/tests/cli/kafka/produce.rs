@@ -1,5 +1,7 @@
 //! Produce and InitProducerId. `quorate read` shows what was appended.
 
+mod together;
+
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     ResponseError::{self, *},

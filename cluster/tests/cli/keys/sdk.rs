@@ -60,6 +60,23 @@ fn a_partition_is_handed_over_only_after_its_delivery_and_that_is_no_attempt() {
 }
 
 #[test]
+fn a_refused_partition_stops_none_of_those_that_share_its_stream() {
+    run(&with_orders(12), async |client| {
+        let producer = client.topic_producer("orders").await.unwrap();
+        for round in 0..2 {
+            // Records without a key go to each partition in turn.
+            for sent in producer.send_all(["x"; 12]).await.unwrap() {
+                let is_fenced = round == 1 && sent.partition == 5;
+                let expected = if is_fenced { Err(ErrorKind::Fenced) } else { Ok(round) };
+                let offset = sent.ticket.await.map(|appended| appended.first_offset);
+                assert_eq!(offset.map_err(|error| error.kind()), expected);
+            }
+            client.fence("orders/5", None, None).await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn added_partitions_are_written_and_are_read_from_their_start() {
     run(&with_orders(2), async |client| {
         let producer = client.topic_producer("orders").await.unwrap();
