@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_jepsen_core::check::Verdict;
 
 use crate::{
-    invariants::{access, leaders, pipes, retention, stalls},
+    invariants::{access, leaders, pipes, retention, stalls, succession},
     many,
     run::{Outcome, Plan},
     schedule::Theme,
@@ -191,6 +191,30 @@ pub const ALL: &[Mutant] = &[
         breaks: "P15",
         theme: Theme::HungDisks,
         caught_as: &[stalls::NEEDLESS],
+    },
+    Mutant {
+        name: "reset_counts_as_gone",
+        breaks: "P15",
+        theme: Theme::FlakyLinks,
+        caught_as: &[stalls::NEEDLESS],
+    },
+    Mutant {
+        name: "succession_without_pre_vote",
+        breaks: "P15",
+        theme: Theme::FlakyLinks,
+        caught_as: &[stalls::NEEDLESS],
+    },
+    Mutant {
+        name: "no_pre_vote_gate",
+        breaks: "P15",
+        theme: Theme::FlakyLinks,
+        caught_as: &[stalls::NEEDLESS],
+    },
+    Mutant {
+        name: "dead_leader_keeps_lease",
+        breaks: "P15",
+        theme: Theme::FlakyLinks,
+        caught_as: &[succession::SLOW],
     },
     Mutant {
         name: "ticket_after_cut",

@@ -16,7 +16,7 @@ use crate::{
     dice,
     invariants::{
         Violation, access::Access, agreement::Agreement, leaders::Leaders, ownership, pipes,
-        retention, stalls::Stalls,
+        retention, stalls::Stalls, succession::Succession,
     },
     nemesis::Nemesis,
     operator, placement, record,
@@ -195,8 +195,9 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
         principals: plan.principals.unwrap_or(principals),
         pipes: plan.pipes.unwrap_or(pipes),
     };
-    if plan.theme == Some(Theme::HungDisks) {
-        // Runs with pipes have no nodes of the first release, which report nothing in Hellos.
+    if matches!(plan.theme, Some(Theme::HungDisks | Theme::FlakyLinks)) {
+        // Runs with pipes have no nodes of the first release, which report nothing in Hellos, and
+        // keep their leases.
         return Shape { pipes: true, ..shape };
     }
     if plan.theme == Some(Theme::Placement) {
@@ -394,7 +395,12 @@ impl Run {
         if sites.is_none() {
             retention::limit(shape.groups);
         }
+        let is_flaky = plan.theme == Some(Theme::FlakyLinks);
+        let mut succession = is_flaky.then(|| Succession::begin(shape.groups));
         self.go(plan.fault_ticks, |run| {
+            if let Some(succession) = &mut succession {
+                succession.look(&mut run.found);
+            }
             if let Some(cluster) = &mut run.cluster {
                 run.nemesis.step(cluster);
             }

@@ -2,7 +2,7 @@
 
 use quorate_jepsen_core::check::{Kind, Verdict};
 use quorate_sim::{
-    invariants::{access, leaders, pipes, retention, stalls},
+    invariants::{access, leaders, pipes, retention, stalls, succession},
     mutants::{self, Mutant},
     run::{self, Plan},
     schedule::Theme,
@@ -63,6 +63,15 @@ fn a_leader_with_a_hung_disk_hands_over_unless_a_majority_hangs() {
     }
 }
 
+#[test]
+fn a_killed_leader_is_replaced_at_once_and_a_flaky_link_elects_nobody() {
+    for mutant in mutants::ALL.iter().filter(|mutant| mutant.theme == Theme::FlakyLinks) {
+        let caught = mutant.hunt(&plan(0), 1, 30, 2).expect(mutant.name);
+        let failed = mutant.clean(&plan(0), caught.outcome.seed, 1, 1);
+        assert_eq!(failed.map(|outcome| outcome.violations), None, "without {}", mutant.name);
+    }
+}
+
 /// A group's format level rises once its last node of the first release is gone.
 #[test]
 fn clusters_of_two_releases_agree_and_are_upgraded() {
@@ -115,7 +124,7 @@ fn mutants_are_caught_by_names_that_exist() {
         .map(|kind| kind.name())
         .chain([leaders::TWO, leaders::BACK, settle::NO_PROGRESS])
         .chain([access::IN_THE_LOG, access::ACKNOWLEDGED, retention::TOO_EARLY])
-        .chain([stalls::STAYS, stalls::NEEDLESS])
+        .chain([stalls::STAYS, stalls::NEEDLESS, succession::SLOW])
         .chain([pipes::CUT_SHORT, pipes::LOST, pipes::NOT_ONCE])
         .collect();
     for mutant in mutants::ALL {

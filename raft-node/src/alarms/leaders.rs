@@ -45,7 +45,9 @@ impl Leaders {
         let (me, mut before) = (group.node_id(), None);
         let mut leaders = group.leaders();
         while let Some((term, to)) = leaders.next().await {
-            let from = before.replace(to);
+            let previous = before.replace((term, to));
+            let from = previous.map(|(_, node)| node);
+            let has_died = previous.is_some_and(|(term, _)| group.suspicion().is_gone(term));
             // A replica that was moved here finds a leader that is new only to it.
             if from.is_none() && to != me && group.state().replica().generation > 0 {
                 continue;
@@ -59,8 +61,8 @@ impl Leaders {
                 from,
                 to,
                 stood_still,
-                // Only a hand-over starts an election this early.
-                handed_over: stood_still.is_some_and(|age| age < election_min),
+                // Only a hand-over or a dead process starts an election this early.
+                handed_over: !has_died && stood_still.is_some_and(|age| age < election_min),
             });
         }
     }

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Fatal,
+    Fatal, dead_leaders,
     groups::{Groups, Parts},
     stalled,
 };
@@ -293,6 +293,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     if salvaged.is_none() {
         groups.host().await?;
         runtime::spawn(Groups::keep_hosting(Arc::downgrade(&groups)));
+        runtime::spawn(dead_leaders::watch(Arc::downgrade(&context), host.hang_ups()));
         start_placement(&host, &placement);
         runtime::spawn(crate::placement::quotas::run(placement.clone()));
     }

@@ -140,6 +140,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
             contact.clone(),
             settings.me.node_id,
             disks.clone(),
+            group.suspicion().clone(),
         );
         self.host.set_group(replica, Some((self.handler)(Arc::new(gated))));
         self.host.builds().follow(id, group.state().clone());

@@ -8,6 +8,7 @@
 //! - `salvage`: serves the data of a stopped node whose cluster has lost its majority.
 //! - `compare`: compares this replica with the others, and stops it if it differs.
 //! - `damage`: starts the scrub, and takes the steps of a repair that need a group's core.
+//! - `dead_leaders`: starts elections at once when a leader's process is gone.
 //! - `leader_zones`: moves leaderships into the zones that the cluster prefers.
 //! - `neighbours`: keeps in touch with the other nodes, also when they move.
 //! - `other_nodes`: calls their services for operators.
@@ -23,6 +24,7 @@ pub mod assembly;
 mod bootstrap;
 mod compare;
 mod damage;
+mod dead_leaders;
 pub mod groups;
 mod hosting;
 mod leader_zones;

@@ -2,6 +2,7 @@
 //! entries back while the disk is full. Heartbeats, votes and reads pass, so the leader keeps its role.
 //! It also decides when a commit index is passed on ([`ApplyBatching`]).
 //! While the disk hangs, it notes who leads, and refuses hand-overs.
+//! Once the leader was suspected, [`Suspicion`] has the last word on pre-votes.
 
 use std::{
     sync::{Arc, Weak},
@@ -28,6 +29,7 @@ use crate::{
         snapshot_data::SnapshotDir,
         stall::{Caller, Stall},
         state_machine::GroupState,
+        suspicion::{PreVote, Suspicion},
         types::alias::{SnapshotMeta, Vote},
     },
     runtime,
@@ -45,6 +47,7 @@ pub struct Gated<H> {
     me: NodeId,
     disks: Arc<Disks>,
     stall: Arc<Stall>,
+    suspicion: Arc<Suspicion>,
 }
 
 impl<H> Gated<H> {
@@ -56,6 +59,7 @@ impl<H> Gated<H> {
         contact: Contact,
         me: NodeId,
         disks: Arc<Disks>,
+        suspicion: Arc<Suspicion>,
     ) -> Self {
         Self {
             inner,
@@ -65,6 +69,7 @@ impl<H> Gated<H> {
             me,
             disks,
             stall: state.stall.clone(),
+            suspicion,
         }
     }
 
@@ -96,7 +101,9 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
     ) -> BoxStream<'static, Result<AppendResult, HandlerError>> {
         let reserve = self.reserve.clone();
         let (state, mut batching) = (self.state.clone(), ApplyBatching::default());
+        let suspicion = self.suspicion.clone();
         let held = requests.then(move |mut request| {
+            suspicion.heard_entries(Term(request.vote.leader_id.term));
             let has_readers = state.upgrade().is_some_and(|state| state.has_waiting_readers());
             batching.filter(&mut request, has_readers, runtime::now());
             let reserve = reserve.clone();
@@ -117,6 +124,7 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
     }
 
     async fn heartbeat(&self, request: AppendRequest) -> Result<AppendResult, HandlerError> {
+        self.suspicion.heard_heartbeat(Term(request.vote.leader_id.term));
         if self.stall.is_stalled() {
             let leader = request.vote.leader_id;
             self.stall.called_by(Caller { term: Term(leader.term), node: leader.voted_for });
@@ -134,7 +142,18 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
     }
 
     async fn pre_vote(&self, request: VoteRequest) -> Result<VoteResponse, HandlerError> {
-        self.bounded(self.inner.pre_vote(request)).await
+        let candidate = request.vote.leader_id.voted_for;
+        let last_log_id = request.last_log_id;
+        self.suspicion.wait_for_finding().await;
+        // A pre-vote changes nothing in the core, so its grant can be withheld.
+        let mut response = self.bounded(self.inner.pre_vote(request)).await?;
+        let pre_vote = PreVote {
+            candidate,
+            has_longer_log: last_log_id > response.last_log_id,
+            term: Term(response.vote.leader_id.term),
+        };
+        response.vote_granted = response.vote_granted && self.suspicion.grants(pre_vote);
+        Ok(response)
     }
 
     async fn transfer_leader(

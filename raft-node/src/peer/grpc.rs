@@ -3,6 +3,8 @@
 
 use std::{
     collections::HashMap,
+    error::Error,
+    io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -229,7 +231,18 @@ fn open_snapshot(
 }
 
 async fn connect(target: &Target) -> Result<Channel, TransportError> {
-    target.connect().await.map_err(|e| TransportError::Unreachable(super::lane::describe(&e)))
+    target.connect().await.map_err(|error| {
+        let description = super::lane::describe(&error);
+        match is_refusal(&error) {
+            true => TransportError::ConnectionRefused(description),
+            false => TransportError::Unreachable(description),
+        }
+    })
+}
+
+fn is_refusal(error: &(dyn Error + 'static)) -> bool {
+    let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+    kind == Some(io::ErrorKind::ConnectionRefused) || error.source().is_some_and(is_refusal)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as a function argument of map_err")]

@@ -11,9 +11,13 @@ use futures::{FutureExt, future::BoxFuture};
 use parking_lot::RwLock;
 use quorate_proto::raft::v1 as pb;
 use quorate_state_machine::{store::ReadView, types::GroupId};
+use tokio::sync::broadcast;
 
-use super::{builds::Builds, handler::PeerHandler};
+use super::{builds::Builds, handler::PeerHandler, hang_up::HangUp};
 use crate::member::{NodeId, ReplicaId};
+
+/// How many hang-ups may wait to be investigated.
+const HANG_UPS: usize = 64;
 
 type Removed = dyn Fn(NodeId) -> BoxFuture<'static, bool> + Send + Sync;
 type Addresses = dyn Fn(NodeId) -> Vec<String> + Send + Sync;
@@ -48,6 +52,7 @@ pub struct HostTable {
     views: OnceLock<Box<Views>>,
     /// Tells peers whether a state is intact, once the groups are running.
     verifier: OnceLock<Box<Verifier>>,
+    hang_ups: broadcast::Sender<HangUp>,
 }
 
 impl HostTable {
@@ -69,6 +74,7 @@ impl HostTable {
             placement: OnceLock::new(),
             views: OnceLock::new(),
             verifier: OnceLock::new(),
+            hang_ups: broadcast::Sender::new(HANG_UPS),
         }
     }
 
@@ -76,6 +82,17 @@ impl HostTable {
     #[must_use]
     pub fn builds(&self) -> &Arc<Builds> {
         &self.builds
+    }
+
+    /// Yields the peers whose control streams end after this call.
+    #[must_use]
+    pub fn hang_ups(&self) -> broadcast::Receiver<HangUp> {
+        self.hang_ups.subscribe()
+    }
+
+    pub(super) fn report(&self, hang_up: HangUp) {
+        // Nobody listens while the node starts or stops.
+        let _ = self.hang_ups.send(hang_up);
     }
 
     /// Makes a group reachable, or (`None`) unreachable.

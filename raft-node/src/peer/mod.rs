@@ -25,7 +25,7 @@
 //! Reading order: `options`, `identity`, `transport`, `handler`, `wire`, `client`, `network`,
 //! `append_stream`, `commit_coalescing`, `confirmed`, `endpoint`, `append_lane`, `apply_batching`,
 //! `lane`, `append_pipe`, `snapshot_source`, `snapshot_send`, `snapshot_receive`,
-//! `snapshot_verify`, `rows`.
+//! `snapshot_verify`, `rows`, `hang_up`.
 
 mod append_lane;
 mod append_pipe;
@@ -44,6 +44,7 @@ pub mod facts;
 pub mod gate;
 pub mod grpc;
 pub mod handler;
+pub mod hang_up;
 pub mod host;
 pub mod identity;
 pub mod known_starts;

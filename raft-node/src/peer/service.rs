@@ -9,7 +9,9 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{channel, endpoint::PeerEndpoint, host::HostTable, options::PeerOptions};
+use super::{
+    channel, endpoint::PeerEndpoint, hang_up::StreamWatch, host::HostTable, options::PeerOptions,
+};
 use crate::connections::{Acceptor, Protocol, secure::Peer};
 
 /// The generated trait's implementation.
@@ -166,7 +168,10 @@ impl PeerService for PeerGrpc {
         &self,
         request: Request<Streaming<pb::ControlFrame>>,
     ) -> Result<Response<Self::ControlStream>, Status> {
-        Ok(self.replies(self.endpoint.control(frames("control", request, self.host()))))
+        let mut watch = StreamWatch::new(&self.endpoint);
+        let watched =
+            frames("control", request, self.host()).inspect(move |frame| watch.saw(frame));
+        Ok(self.replies(self.endpoint.control(watched.boxed())))
     }
 
     type SnapshotStream = Replies<pb::SnapshotReplyFrame>;

@@ -26,6 +26,9 @@ pub enum TransportError {
     /// No connection, or it broke.
     #[error("unreachable: {0}")]
     Unreachable(String),
+    /// Nothing listens at the address. Calls on a lane report this as [`Self::Unreachable`].
+    #[error("unreachable: {0}")]
+    ConnectionRefused(String),
     /// No answer in time.
     #[error("no answer within {0:?}")]
     Timeout(Duration),

@@ -26,6 +26,7 @@ pub mod snapshot_data;
 pub mod space;
 pub mod stall;
 pub mod state_machine;
+pub mod suspicion;
 pub mod tail_cache;
 pub mod touched;
 pub mod types;

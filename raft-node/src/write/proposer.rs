@@ -7,6 +7,9 @@
 //! Chores are commands that nobody waits for. They travel with the next client command, because a
 //! separate entry would cost more than the chore itself.
 //!
+//! While a dead leader is being replaced, commands stay in the queue, in order and with their
+//! permits. Their callers then get an outcome or the new leader's address, and need no pause.
+//!
 //! The task runs on the threads of the callers, so consensus is woken once for an entry, not for each command.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -140,6 +143,7 @@ async fn run(
         wait_for_company(&mut taken, &mut waiting).await;
         // The entry grows while this waits, because the queue is drained afterwards.
         let slot = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
+        group.suspicion().hold().await;
         runtime::gather(|| waiting.len()).await;
         let tenure = in_term.tenure(&group, &*clock);
         let mut entry = match group.state().level() >= FormatLevel::PRODUCERS {

@@ -7,6 +7,7 @@ pub mod ownership;
 pub mod pipes;
 pub mod retention;
 pub mod stalls;
+pub mod succession;
 
 use std::fmt;
 

@@ -9,7 +9,7 @@ use crate::{cluster, disk};
 
 /// A group has no leader with a working disk, although a majority has such disks.
 pub const STAYS: &str = "stalled-leader-stays";
-/// A term changed while a majority of the disks hung, or as a result of that.
+/// A term changed while a majority of the disks hung, as a result of that, or because of a flaky link.
 pub const NEEDLESS: &str = "needless-election";
 
 /// A hung disk pauses a group for less than this.

@@ -20,7 +20,7 @@ use crate::{
     schedule::{Fault, Planned, Who, YEAR_MS},
     sites::{self, Order, programs},
     splits,
-    world::{self, CLIENTS, HostId},
+    world::{self, CLIENTS, HostId, Rejection},
 };
 
 mod moves;
@@ -30,6 +30,7 @@ mod moves;
 enum Effect {
     Cut(Vec<(HostId, HostId)>),
     Stalled(HostId),
+    Rejects(Vec<(HostId, HostId)>, Rejection),
     Late { of: Vec<(HostId, HostId)>, most: u64 },
     Lossy { loss_per_mille: u64, twice_per_mille: u64, most: u64 },
     Disk(HostId),
@@ -152,6 +153,11 @@ impl Nemesis {
                         world::set_link(*from, *to, |link| link.cut = true);
                     }
                 }
+                Effect::Rejects(pairs, how) => {
+                    for (from, to) in pairs {
+                        world::set_link(*from, *to, |link| link.rejects = Some(*how));
+                    }
+                }
                 Effect::Stalled(to) => {
                     for from in others_than(*to) {
                         world::set_link(from, *to, |link| link.stalled = true);
@@ -264,6 +270,18 @@ impl Nemesis {
                     return None;
                 }
                 self.lasting.push((now + ticks, Effect::Cut(vec![(from, to)])));
+            }
+            Fault::Reject { who, peer, how, ticks } => {
+                let id = Self::who(*who)?;
+                let is_hit =
+                    |other: &HostId| peer.is_none_or(|peer| Self::who(peer) == Some(*other));
+                let peers = others_than(id).filter(is_hit);
+                let pairs: Vec<_> = peers.flat_map(|other| both_ways(id, other)).collect();
+                if pairs.is_empty() {
+                    return None;
+                }
+                pairs.iter().for_each(|(from, to)| world::reset(*from, *to));
+                self.lasting.push((now + ticks, Effect::Rejects(pairs, *how)));
             }
             Fault::ReplyLoss { who, ticks } => {
                 let id = Self::who(*who)?;

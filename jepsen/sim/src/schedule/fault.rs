@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::world::HostId;
+use crate::world::{HostId, Rejection};
 
 /// The node that a fault is for, determined when the fault begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +48,8 @@ pub enum Fault {
     Bridge { middle: Who, ticks: u64 },
     /// Everything from one node to another is lost, but not in the other direction.
     OneWay { from: Who, to: Who, ticks: u64 },
+    /// Its connections with one peer, or with all, break. Further calls are rejected in this way.
+    Reject { who: Who, peer: Option<Who>, how: Rejection, ticks: u64 },
     /// The node executes requests, and its answers to clients are lost.
     ReplyLoss { who: Who, ticks: u64 },
     /// Messages are late or lost everywhere, and some requests arrive twice.
@@ -117,6 +119,10 @@ impl fmt::Display for Fault {
             Self::Split { minority, ticks } => write!(f, "split off {minority:?} for {ticks}"),
             Self::Bridge { middle, ticks } => write!(f, "only {middle} sees all, for {ticks}"),
             Self::OneWay { from, to, ticks } => write!(f, "one way {from} to {to} for {ticks}"),
+            Self::Reject { who, peer, ticks, .. } => {
+                let peer = peer.map_or_else(|| "its peers".to_owned(), |peer| peer.to_string());
+                write!(f, "{} between {who} and {peer} for {ticks}", self.name())
+            }
             Self::ReplyLoss { who, ticks } => write!(f, "reply loss of {who} for {ticks}"),
             Self::BadNetwork { most, loss_per_mille, twice_per_mille, ticks } => write!(
                 f,
@@ -181,6 +187,8 @@ impl Fault {
             Self::Split { .. } => "split",
             Self::Bridge { .. } => "bridge",
             Self::OneWay { .. } => "one-way",
+            Self::Reject { how: Rejection::Refused, .. } => "refusals",
+            Self::Reject { how: Rejection::Reset, .. } => "resets",
             Self::ReplyLoss { .. } => "reply-loss",
             Self::BadNetwork { .. } => "bad-network",
             Self::SlowLink { .. } => "slow-link",

@@ -2,6 +2,7 @@
 //! run can be tried again with fewer.
 
 mod fault;
+mod flaky_links;
 mod hung_disks;
 mod moves;
 mod sites;
@@ -63,6 +64,9 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
     if theme == Some(Theme::HungDisks) {
         return hung_disks::draw(&mut seed, shape, from);
     }
+    if theme == Some(Theme::FlakyLinks) {
+        return flaky_links::draw(&mut seed, shape, from..to);
+    }
     let mut planned = Vec::new();
     let mut at = from;
     loop {
@@ -72,6 +76,9 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
                 moves::add(&mut seed, shape, from..to, &mut planned);
             }
             splits::add(&mut seed, shape, from..to, &mut planned);
+            if theme.is_none_or(Theme::is_mixed) {
+                flaky_links::add(&seed, shape, from..to, &mut planned);
+            }
             return planned;
         }
         let kind = *seed.pick(&kinds);

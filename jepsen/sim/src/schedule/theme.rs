@@ -58,6 +58,8 @@ pub enum Theme {
     Placement,
     /// The disks of one, two or all nodes hang for most of the run.
     HungDisks,
+    /// Resets and refusals that must cause no election, and then a kill that must cause one at once.
+    FlakyLinks,
     /// Three chained sites, with one of the next four themes.
     Sites,
     /// Faults within and between sites, and of runners. The next three have these, too.
@@ -85,6 +87,7 @@ impl Theme {
         ("splits", Self::Splits),
         ("placement", Self::Placement),
         ("hung-disks", Self::HungDisks),
+        ("flaky-links", Self::FlakyLinks),
         ("sites", Self::Sites),
         ("mirror", Self::Mirror),
         ("switch", Self::Switch),
@@ -119,16 +122,25 @@ impl Theme {
         let kinds = self.kinds();
         let mut names: BTreeSet<_> = kinds.iter().map(|kind| KINDS[*kind]).collect();
         names.extend((self == Self::HungDisks).then_some("hung-disk"));
+        if self == Self::FlakyLinks {
+            names.extend(["refusals", "resets"]);
+        }
+        names.extend(self.is_mixed().then_some("refusals"));
         if names.contains("death-after-vote") {
             names.extend(["bridge", "slow-link", "kill"]);
         }
         names
     }
 
+    /// Whether its runs draw from all kinds of faults.
+    pub(super) fn is_mixed(self) -> bool {
+        matches!(self, Self::Mixed | Self::Splits | Self::Placement)
+    }
+
     /// The kinds of one run: a third of all kinds in a mixed one.
     pub(super) fn draw_kinds(self, seed: &mut Seed) -> Vec<usize> {
         let all = self.kinds();
-        if !matches!(self, Self::Mixed | Self::Splits | Self::Placement) {
+        if !self.is_mixed() {
             return all;
         }
         let some: Vec<usize> = all.iter().copied().filter(|_| seed.one_in(3)).collect();
@@ -142,6 +154,7 @@ impl Theme {
             Self::Power => vec![0, 1, 2, 2, 3, 11],
             Self::Partition => vec![5, 5, 6, 7, 17],
             Self::HungDisks => vec![1],
+            Self::FlakyLinks => vec![0],
             Self::Vote => vec![16],
             Self::Time => vec![4, 4, 12, 13],
             Self::Network => vec![7, 8, 9, 10],

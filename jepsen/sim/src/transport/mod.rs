@@ -5,6 +5,7 @@
 //! requests travel one by one, and may each be lost, late or doubled, which HTTP/2 would not do to them. A
 //! snapshot transfer has its own connection.
 
+mod control;
 mod lane;
 mod transfer;
 
@@ -16,6 +17,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use control::ControlStream;
 use futures::{
     StreamExt,
     stream::{self, BoxStream},
@@ -35,7 +37,7 @@ use transfer::Transfer;
 
 use crate::{
     host,
-    world::{self, HostId},
+    world::{self, HostId, Rejection},
 };
 
 thread_local! {
@@ -60,6 +62,7 @@ fn endpoint(node: HostId) -> Option<PeerEndpoint> {
 pub struct SimTransport {
     me: HostId,
     lanes: Mutex<BTreeMap<HostId, Lane>>,
+    controls: Mutex<BTreeMap<HostId, ControlStream>>,
 }
 
 fn broken() -> TransportError {
@@ -70,7 +73,12 @@ impl SimTransport {
     /// The calls of `me`.
     #[must_use]
     pub fn new(me: HostId) -> Self {
-        Self { me, lanes: Mutex::default() }
+        Self { me, lanes: Mutex::default(), controls: Mutex::default() }
+    }
+
+    fn keep_control_open(&self, to: HostId, frame: &pb::ControlFrame) {
+        let mut controls = self.controls.lock().unwrap_or_else(PoisonError::into_inner);
+        controls.entry(to).or_default().keep_open(self.me, to, frame);
     }
 
     fn lane(&self, to: HostId) -> Lane {
@@ -84,6 +92,17 @@ impl SimTransport {
         lanes.insert(to, lane.clone());
         lane
     }
+}
+
+/// Fails after a round trip if the call is rejected.
+async fn connect(from: HostId, to: HostId) -> Result<(), TransportError> {
+    let Some(rejection) = world::rejection(from, to) else { return Ok(()) };
+    world::trace(format_args!("n{from}->n{to} {rejection:?}"));
+    runtime::sleep(Duration::from_millis(2 + world::dice(3))).await;
+    Err(match rejection {
+        Rejection::Refused => TransportError::ConnectionRefused("connection refused".to_owned()),
+        Rejection::Reset => broken(),
+    })
 }
 
 async fn within<T>(
@@ -128,6 +147,7 @@ impl PeerTransport for SimTransport {
         let (me, to) = (self.me, to.node_id);
         let (answer, receiver) = oneshot::channel();
         world::trace(format_args!("n{me}->n{to} hello"));
+        connect(me, to).await?;
         world::post(me, to, move || {
             let Some(endpoint) = endpoint(to) else { return };
             host::spawn(to, async move {
@@ -148,6 +168,8 @@ impl PeerTransport for SimTransport {
         let (me, to) = (self.me, to.node_id);
         let (answer, receiver) = oneshot::channel();
         world::trace(format_args!("n{me}->n{to} {}", kind(&frame)));
+        connect(me, to).await?;
+        self.keep_control_open(to, &frame);
         let answer = Arc::new(Mutex::new(Some(answer)));
         let times = if world::twice(me, to) { 2 } else { 1 };
         for _ in 0..times {

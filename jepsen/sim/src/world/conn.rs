@@ -18,6 +18,36 @@ pub(super) struct Conn {
     on_break: [Vec<Deliver>; 2],
 }
 
+/// How a call fails at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// As if no process listened.
+    Refused,
+    /// The connection is accepted, and then breaks.
+    Reset,
+}
+
+/// How a call is rejected, by the link or by a machine whose process is down.
+#[must_use]
+pub fn rejection(from: HostId, to: HostId) -> Option<Rejection> {
+    with(|w| {
+        if w.link(from, to).cut || w.link(to, from).cut {
+            return None;
+        }
+        let is_down = w.hosts.get(&to).is_some_and(|host| host.powered && !host.up);
+        w.link(from, to).rejects.or(is_down.then_some(Rejection::Refused))
+    })
+}
+
+/// Breaks the connections that one host has opened to another.
+pub fn reset(from: HostId, to: HostId) {
+    let conns: Vec<ConnId> = with(|w| {
+        let between = w.conns.iter().filter(|(_, c)| c.ends.map(|(host, _)| host) == [from, to]);
+        between.map(|(id, _)| *id).collect()
+    });
+    conns.into_iter().for_each(close);
+}
+
 /// Opens a connection.
 #[must_use]
 pub fn open(from: HostId, to: HostId) -> ConnId {

@@ -15,7 +15,7 @@ use std::{
 };
 
 use conn::Conn;
-pub use conn::{ConnId, close, lost_host, on_break, open, send};
+pub use conn::{ConnId, Rejection, close, lost_host, on_break, open, rejection, reset, send};
 pub use delivery::deliver;
 use quorate_jepsen_core::{ids::Moment, seed::Seed};
 
@@ -44,7 +44,8 @@ pub type Deliver = Box<dyn FnOnce()>;
 pub struct Link {
     /// Nothing gets through.
     pub cut: bool,
-
+    /// Hellos and control requests fail in this way.
+    pub rejects: Option<Rejection>,
     /// Messages wait, and none is lost.
     pub stalled: bool,
     /// How many of a thousand messages are lost.
@@ -60,7 +61,14 @@ impl Link {
     fn healthy(from: HostId, to: HostId) -> Self {
         let far = site_of(from) != site_of(to) && from != CLIENTS && to != CLIENTS;
         let delay = if far { (10, 30) } else { (1, 2) };
-        Self { cut: false, stalled: false, loss_per_mille: 0, twice_per_mille: 0, delay }
+        Self {
+            cut: false,
+            rejects: None,
+            stalled: false,
+            loss_per_mille: 0,
+            twice_per_mille: 0,
+            delay,
+        }
     }
 }
 

@@ -123,10 +123,20 @@ impl PeerClient {
         address: &str,
         timeout: Duration,
     ) -> Option<Identified> {
-        let request = self.introduction(self.me.frame_without_start(node));
         let to = PeerAddress { node_id: node, address: address.to_owned() };
-        let answer = self.transport.hello(&to, request, timeout).await.ok()?;
-        let identity = answer.identity?;
+        self.try_identify(&to, timeout).await.ok().flatten()
+    }
+
+    /// The same, with the reason if nobody answers.
+    pub(in crate::peer) async fn try_identify(
+        &self,
+        to: &PeerAddress,
+        timeout: Duration,
+    ) -> Result<Option<Identified>, TransportError> {
+        let node = to.node_id;
+        let request = self.introduction(self.me.frame_without_start(node));
+        let answer = self.transport.hello(to, request, timeout).await?;
+        let Some(identity) = answer.identity else { return Ok(None) };
         let known = match node == self.me.node_id {
             true => Some(self.me.node_uuid),
             false => self.book.known(node),
@@ -134,7 +144,7 @@ impl PeerClient {
         let itself = identity.cluster_id == self.me.cluster_id[..]
             && identity.from == node
             && known.is_some_and(|known| identity.from_uuid == known[..]);
-        itself.then(|| Identified { start: start_of(answer.start.as_ref()).ok().flatten() })
+        Ok(itself.then(|| Identified { start: start_of(answer.start.as_ref()).ok().flatten() }))
     }
 
     /// Exchanges a Hello with the peer unless that has already happened. To be called before frames

@@ -1,11 +1,13 @@
 //! One Raft group of this node, without openraft's types: only `raft` and `peer` use those. This
 //! file has the calls to the group's core. `standing` reads the core's metrics, `changes`
-//! watches for new leaders and members, and `timers` controls heartbeats and elections.
+//! watches for new leaders and members, `timers` controls heartbeats and elections, and
+//! `succession` replaces a leader whose process is gone.
 
 mod changes;
 mod hand_over;
 mod placed;
 mod standing;
+mod succession;
 mod timers;
 
 use std::{
@@ -35,6 +37,7 @@ pub use self::standing::{GroupVitals, Leader, Role, Standing};
 use super::{
     log_storage::term_of,
     state_machine::{GroupState, OpenState, StateMachine},
+    suspicion::Suspicion,
     types::{Completion, EntryData, TypeConfig},
 };
 use crate::{
@@ -110,6 +113,7 @@ pub struct Group {
     changes: watch::Receiver<changes::Metrics>,
     restraints: Arc<Mutex<timers::Restraints>>,
     disks: Arc<Disks>,
+    suspicion: Arc<Suspicion>,
 }
 
 impl Group {
@@ -131,6 +135,7 @@ impl Group {
             changes,
             restraints: Arc::default(),
             disks: Arc::default(),
+            suspicion: Arc::new(Suspicion::new(leader_lease)),
         }
     }
 
@@ -162,6 +167,12 @@ impl Group {
     #[must_use]
     pub fn leader_lease(&self) -> Duration {
         self.leader_lease
+    }
+
+    /// What this replica knows about a leader that may be gone.
+    #[must_use]
+    pub fn suspicion(&self) -> &Arc<Suspicion> {
+        &self.suspicion
     }
 
     /// openraft's handle, for `peer/` and `raft/`.

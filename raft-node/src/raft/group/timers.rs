@@ -73,6 +73,11 @@ impl Group {
         HandingOver(self)
     }
 
+    /// Whether nothing keeps this node from starting elections.
+    pub(super) fn may_stand(&self) -> bool {
+        self.raft.runtime_config().is_elect_enabled()
+    }
+
     fn switch_elections(&self) {
         // The lock is held to the end, so that an older decision never overwrites a newer one.
         let restraints = self.restraints.lock();
