@@ -1,6 +1,8 @@
 //! Fetch, ListOffsets and OffsetForLeaderEpoch. The records come from the SDK.
 
 mod compaction;
+mod compressed;
+mod sessions;
 
 use std::collections::BTreeSet;
 

@@ -42,6 +42,7 @@ use quorate_state_machine::{
     command::{self, Command},
     outcome::Accepted,
 };
+use tokio::sync::Notify;
 use tonic::Request;
 
 pub use self::{
@@ -74,6 +75,7 @@ pub struct Access {
     settings: AccessSettings,
     clock: Arc<dyn Clock>,
     table: RwLock<Arc<Table>>,
+    table_replaced: Notify,
     /// Until when the table was proven to be the cluster's, microseconds since boot; 0: never.
     proven_us: AtomicU64,
     spent: Spent,
@@ -178,6 +180,7 @@ impl Access {
             settings,
             clock,
             table: RwLock::default(),
+            table_replaced: Notify::new(),
             proven_us: AtomicU64::new(0),
             spent: Spent::default(),
             granted: OnceLock::new(),
@@ -195,7 +198,13 @@ impl Access {
         }
         let read = Arc::new(Table::read(&group.view()?)?);
         *self.table.write() = read.clone();
+        self.table_replaced.notify_waiters();
         Ok(read)
+    }
+
+    /// Resolves when any call finds that the rules have changed.
+    pub(super) async fn rules_changed(&self) {
+        self.table_replaced.notified().await;
     }
 
     /// Identifies a call to another node as coming from a node of this cluster.

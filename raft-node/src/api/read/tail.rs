@@ -364,6 +364,8 @@ impl Tail {
             tokio::select! {
                 biased;
                 () = following.moved() => {}
+                // A gateway serves the records that it has received for as long as the tail lasts.
+                () = self.context.access.rules_changed() => self.check_running()?,
                 () = runtime::sleep(quiet.min(RULES_CHECKED)) => {
                     self.check_running()?;
                     if self.header_due(last_header) {

@@ -35,6 +35,8 @@ mod poll;
 mod recent;
 mod response;
 mod session;
+#[cfg(test)]
+mod session_tests;
 mod sessions;
 mod slot;
 mod watch;
