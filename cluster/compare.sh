@@ -8,7 +8,8 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
 usage() {
   cat <<'TEXT'
-Usage: cluster/compare.sh [--only-kafka | --kafka-gateway | --no-kafka] [--only-debian] [options of `quorate bench compare`]
+Usage: cluster/compare.sh [--only-kafka | --kafka-gateway | --kafka-typical | --no-kafka] [--only-debian]
+                          [options of `quorate bench compare`]
 
 Builds Quorate, finds or downloads etcd, NATS JetStream and Redis, starts three nodes of each on this
 machine and runs the same loads on all of them, in turns. Writes compare.json, compare.md and
@@ -16,7 +17,7 @@ compare.svg to docs/performance (or --out DIR). That takes about half an hour; f
 --rounds 1 --duration 2s --no-kafka.
 
 Then it compares Quorate with Kafka, with and without fsync, and writes kafka.json, kafka.md and
-kafka.svg to the same directory. That takes eight minutes, and needs Java 17, Maven and Go. The options
+kafka.svg to the same directory. That takes 13 minutes, and needs Java 17, Maven and Go. The options
 --rounds, --duration and --out apply to both parts; bench/kafka/versus.sh --help has further settings.
 
 The programs of the other systems are, in this order:
@@ -27,7 +28,8 @@ The programs of the other systems are, in this order:
 A system without a program is left out.
 
   --only-kafka    compare only with Kafka
-  --kafka-gateway compare only Quorate's Kafka gateway, with Kafka and with the SDK; five minutes
+  --kafka-gateway compare only Quorate's Kafka gateway, with Kafka and with the SDK; 11 minutes
+  --kafka-typical compare only the gateway with Kafka, with compressed JSON on many partitions; 11 minutes
   --no-kafka      leave Kafka out; --only LIST implies this
   --only-debian   don't build anything with go, which also leaves Kafka out
 
@@ -51,6 +53,7 @@ while (($#)); do
     --only-debian) use_go=no kafka=no ;;
     --only-kafka) others=no only=$1 versus=run ;;
     --kafka-gateway) others=no only=$1 versus=gateway ;;
+    --kafka-typical) others=no only=$1 versus=typical ;;
     --no-kafka) kafka=no ;;
     --rounds=* | --duration=* | --out=* | --only=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
     --rounds | --duration | --out | --only)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The lints of this directory and cluster/compare.sh. With --test, it only tests the report. Neither needs Kafka.
+# The lints of this directory and cluster/compare.sh. With --test, it only runs the tests. Neither needs Kafka.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 PATH=$PATH:/usr/local/go/bin
@@ -10,7 +10,7 @@ need_go() { command -v go >/dev/null || { skipped go 'there is no Go'; exit 0; }
 
 if [[ ${1:-} == --test ]]; then
   need_go
-  exec go test -race -count=1 ./report
+  exec go test -race -count=1 ./report ./load
 fi
 
 if apt_install shellcheck:shellcheck; then

@@ -11,19 +11,30 @@ usage() {
 Usage: bench/kafka/versus.sh prepare       download Kafka and build the load generator; needs Java 17, Maven and Go
        bench/kafka/versus.sh run DIR       measure, and write kafka.json, kafka.md and kafka.svg to DIR
        bench/kafka/versus.sh gateway DIR   measure the Kafka gateway, and write kafka-gateway.json and .md to DIR
+       bench/kafka/versus.sh typical DIR   measure compressed JSON on many partitions: kafka-typical.json and .md
+       bench/kafka/versus.sh builds DIR    run the loads of `run` and `gateway` against BASELINE: builds.json and .md
        bench/kafka/versus.sh report DIR    rewrite the pages and the chart from the .json files in DIR, without measuring
 
-`cluster/compare.sh --only-kafka` builds Quorate, and then calls `prepare` and `run`. With --kafka-gateway, it calls
-`gateway` instead of `run`.
+`cluster/compare.sh --only-kafka` builds Quorate, and then calls `prepare` and `run`. With --kafka-gateway or
+--kafka-typical, it calls `gateway` or `typical` instead of `run`.
 
 Environment:
   ROUNDS              measure everything this many times [3]
-  DURATION            the length of each measurement [2s]
-  WARM_UP             the limit of Kafka's warm-up, which ends earlier if Java has finished compiling [170s; gateway: 100s]
-  LIMIT               leave out rounds that would end after this many seconds in total [480; gateway: 300]
+  DURATION            the length of each measurement [2s; typical: 4s]
+  WARM_UP             the length of Kafka's warm-up; the report warns of a shorter one [420s]
+  LIMIT               leave out rounds that would end after this many seconds in total [1000]
+  BASELINE            for `typical` and `builds`: a directory with another quorate and quorate-node, measured in turns
+  QUORATE_BIN_DIR     the directory with the quorate and quorate-node to measure [target/dist]
   QUORATE_BASE_PORT   the first of 400 ports on loopback [17000]
   QUORATE_RUN_DIR     the directory for the servers' data, on a real disk with 15 GB free [.run]
   KAFKA_HEAP, KAFKA_EXTRA   see bench/kafka/kafka.sh --help
+
+For `typical`:
+  ONLY                some of the loads steady, wide and bulk, separated by commas
+  PARTITIONS          the partitions of each load [12; wide: 100]
+  CODEC               none, gzip, snappy, lz4 or zstd [lz4; bulk: zstd]
+  RATE                the records a second of the paced loads [steady: 2000; wide: 5000]
+  NO_KAFKA            if set, leave Kafka out
 TEXT
 }
 
@@ -42,96 +53,116 @@ prepare() {
   go -C "$HERE" build -buildvcs=false -o "$(realpath "$LOAD")" ./load || die "the load generator could not be built"
 }
 
-data='' nodes=() gateway=() load=()
+# The processes other than Kafka's, and the options of the load generator.
+data='' started=() options=()
 
 finish() {
   # Some of them may have exited already.
-  kill "${load[@]}" "${gateway[@]}" "${nodes[@]}" 2>/dev/null || true
+  kill "${started[@]}" 2>/dev/null || true
   "$HERE/kafka.sh" down "$data/kafka"
   wait
   rm -rf -- "$data"
 }
 
+# start_quorate NAME BIN_DIR BASE_PORT COMPARISON: starts one build. NAME is quorate or baseline.
 # Not with start_node: Linux may schedule each session as a group, and the nodes must compete for processors on the same
 # terms as the brokers.
 start_quorate() {
-  local n
-  quorate config local --nodes 3 --dir "$data/quorate" --base-port "$BASE_PORT" >/dev/null
+  local name=$1 BIN_DIR=$2 BASE_PORT=$3 comparison=$4 since=$SECONDS n nodes=() settings=defaults
+  [[ -x $BIN_DIR/quorate && -x $BIN_DIR/quorate-node ]] || die "$BIN_DIR lacks quorate or quorate-node"
+  quorate config local --nodes 3 --dir "$data/$name" --base-port "$BASE_PORT" >/dev/null
   for n in 1 2 3; do
-    "$BIN_DIR/quorate-node" --config "$data/quorate/node$n.toml" 2>"$data/node$n.log" &
-    nodes+=($!)
+    "$BIN_DIR/quorate-node" --config "$data/$name/node$n.toml" 2>"$data/$name-node$n.log" &
+    nodes+=($!) started+=($!)
   done
   export QUORATE_ENDPOINTS
   QUORATE_ENDPOINTS=$(node_address 1),$(node_address 2),$(node_address 3)
   # If a node has exited, the answer came from another cluster on the same ports.
-  if ! wait_for 60 whole || (($(jobs -pr | wc -l) < 3)); then
-    tail "$data"/node*.log >&2
+  if ! wait_for 60 whole || (($(jobs -pr | wc -l) < ${#started[@]})); then
+    tail "$data/$name"-node*.log >&2
     die "the nodes did not start"
   fi
+  [[ $comparison == run ]] || start_gateway "$name" "127.0.0.1:$((BASE_PORT + 350))"
+  [[ $name == quorate ]] || settings+=", profile $(built_profile)"
+  options+=("-$name-endpoints" "$QUORATE_ENDPOINTS" "-$name-pids" "${nodes[*]}" "-$name-start" $((SECONDS - since))
+    "-$name-version" "$("$BIN_DIR/quorate-node" --version | awk 'NR == 1 { print $2 }')" "-$name-settings" "$settings")
 }
 
+# start_gateway NAME ADDRESS
 start_gateway() {
-  "$BIN_DIR/quorate" gateway --kafka "$1" >"$data/gateway.log" 2>&1 &
-  gateway=($!)
-  if ! wait_for 60 grep -qs 'listening for Kafka clients' "$data/gateway.log"; then
-    tail "$data/gateway.log" >&2
+  "$BIN_DIR/quorate" gateway --kafka "$2" >"$data/$1-gateway.log" 2>&1 &
+  started+=($!) options+=("-$1-gateway" "$2" "-$1-gateway-pid" $!)
+  if ! wait_for 60 grep -qs 'listening for Kafka clients' "$data/$1-gateway.log"; then
+    tail "$data/$1-gateway.log" >&2
     die "the gateway did not start"
   fi
 }
 
-# run DIR OPTION: OPTION selects the comparison, as in cluster/compare.sh.
-run() {
-  local out=$1 option=$2 limit=480 warm_up=170s reserve=25 files='kafka.json, kafka.md and kafka.svg'
-  local quorate_start brokers settings address=127.0.0.1:$((BASE_PORT + 350)) more=()
-  if [[ $option == --kafka-gateway ]]; then
-    limit=300 warm_up=100s reserve=5 files='kafka-gateway.json and kafka-gateway.md'
-  fi
-  limit=${LIMIT:-$limit}
+start_kafka() {
+  local since=$SECONDS brokers
+  brokers=$("$HERE/kafka.sh" up "$data/kafka" $((BASE_PORT + 300)))
+  options+=(-brokers "$brokers" -kafka-pids "$(<"$data/kafka/pids")" -kafka-start $((SECONDS - since))
+    -kafka-version "$("$HERE/kafka.sh" version)"
+    -kafka-settings "Java $(java_version), heap of ${KAFKA_HEAP:-1G}${KAFKA_EXTRA:+, ${KAFKA_EXTRA//$'\n'/, }}")
+}
+
+# Refuses the settings that a comparison would ignore.
+check_settings() {
+  local name
+  for name in ONLY PARTITIONS CODEC RATE NO_KAFKA BASELINE; do
+    [[ -z ${!name:-} || $1 == typical || "$1 $name" == 'builds BASELINE' ]] || die "\`$1\` does not take $name" "unset $name"
+  done
+  [[ $1 != builds || -n ${BASELINE:-} ]] || die "\`builds\` needs BASELINE" "bench/kafka/versus.sh --help"
+}
+
+# measure COMPARISON DIR REPORT COMMAND: REPORT is the name of the files, and COMMAND repeats the run.
+measure() {
+  local comparison=$1 out=$2 report=$3 command=$4 limit=${LIMIT:-1000} reserve=25
+  check_settings "$comparison"
   [[ -x $LOAD ]] || die "the load generator is missing" "bench/kafka/versus.sh prepare"
-  settings="Java $(java_version), heap of ${KAFKA_HEAP:-1G}${KAFKA_EXTRA:+, ${KAFKA_EXTRA//$'\n'/, }}"
   mkdir -p "$out" "$RUN_DIR"
   data=$(mktemp -d "$RUN_DIR/kafka.XXXXXX")
   trap finish EXIT
   trap 'exit 130' INT TERM
   SECONDS=0
-  start_quorate
-  if [[ $option == --kafka-gateway ]]; then
-    start_gateway "$address"
-    more=(-gateway "$address" -gateway-pid "${gateway[0]}")
+  start_quorate quorate "$BIN_DIR" "$BASE_PORT" "$comparison"
+  [[ -z ${BASELINE:-} ]] || start_quorate baseline "$BASELINE" $((BASE_PORT + 20)) "$comparison"
+  [[ $comparison == builds || -n ${NO_KAFKA:-} ]] || start_kafka
+  [[ -z ${WARM_UP:-} ]] || options+=(-warm-up "$WARM_UP")
+  if [[ $comparison == typical ]]; then
+    options+=(-duration "${DURATION:-4s}" -only "${ONLY:-}" -partitions "${PARTITIONS:-0}" -codec "${CODEC:-}" -rate "${RATE:-0}")
+  else
+    options+=(-duration "${DURATION:-2s}")
   fi
-  quorate_start=$SECONDS
-  brokers=$("$HERE/kafka.sh" up "$data/kafka" $((BASE_PORT + 300)))
 
   # The first round always runs, so the timeout for a run that hangs is longer than the limit.
-  timeout $((2 * limit)) "$LOAD" -brokers "$brokers" -dir "$data" -out "$out" "${more[@]}" \
-    -quorate-pids "${nodes[*]}" -kafka-pids "$(<"$data/kafka/pids")" \
-    -rounds "${ROUNDS:-3}" -duration "${DURATION:-2s}" -warm-up "${WARM_UP:-$warm_up}" -budget $((limit - reserve - SECONDS))s \
-    -command "$(command_line "$option")" -profile "$(built_profile)" \
-    -quorate-version "$("$BIN_DIR/quorate-node" --version | awk 'NR == 1 { print $2 }')" -quorate-start "$quorate_start" \
-    -kafka-version "$("$HERE/kafka.sh" version)" -kafka-settings "$settings" -kafka-start $((SECONDS - quorate_start)) &
-  load=($!)
-  if ! wait "${load[0]}"; then
-    ((${#gateway[@]} == 0)) || tail "$data/gateway.log" >&2
+  timeout $((2 * limit)) "$LOAD" -comparison "$comparison" -dir "$data" -out "$out" "${options[@]}" \
+    -rounds "${ROUNDS:-3}" -budget $((limit - reserve - SECONDS))s \
+    -command "$(settings_used) $command" -profile "$(built_profile)" &
+  started+=($!)
+  if ! wait $!; then
+    tail "$data"/*.log >&2
     die "the load generator failed or timed out"
   fi
-  load=()
-  good "wrote $files to $out after $SECONDS s"
+  good "wrote $out/$report.md after $SECONDS s"
 }
 
-# The command that repeats this run.
-command_line() {
+# The environment that repeats this run.
+settings_used() {
   local name words
   words=QUORATE_BUILD_PROFILE=$(built_profile)
-  for name in ROUNDS DURATION WARM_UP LIMIT KAFKA_HEAP KAFKA_EXTRA; do
+  for name in ROUNDS DURATION WARM_UP LIMIT ONLY PARTITIONS CODEC RATE NO_KAFKA KAFKA_HEAP KAFKA_EXTRA; do
     [[ -z ${!name:-} ]] || words+=" $name=$(printf %q "${!name}")"
   done
-  echo "$words cluster/compare.sh $1"
+  echo "$words${BASELINE:+ BASELINE=DIR}"
 }
 
 case "${1:-} $#" in
   'prepare 1') prepare ;;
-  'run 2') run "$2" --only-kafka ;;
-  'gateway 2') run "$2" --kafka-gateway ;;
+  'run 2') measure "$@" kafka 'cluster/compare.sh --only-kafka' ;;
+  'gateway 2') measure "$@" kafka-gateway 'cluster/compare.sh --kafka-gateway' ;;
+  'typical 2') measure "$@" kafka-typical 'cluster/compare.sh --kafka-typical' ;;
+  'builds 2') measure "$@" builds 'bench/kafka/versus.sh builds OUT' ;;
   'report 2') need_go; go -C "$HERE" run ./render "$(realpath -m "$2")" ;;
   '-h 1' | '--help 1') usage ;;
   *) usage >&2; exit 2 ;;

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,22 +30,21 @@ const (
 // Compares the gateway with Kafka, through the same client, and with Quorate's SDK.
 func runGateway(results *report.GatewayResults) {
 	nodes, javas := begin(&results.Results)
-	peak := func() float64 { return resident([]string{*gatewayPID}, "VmHWM").LargestMiB }
+	peak := func() float64 { return resident([]string{current.gatewayPID}, "VmHWM").LargestMiB }
 	results.FreshMiB = peak()
-	front := newGateway(*gateway)
+	front := newGateway(current.gateway)
 	contenders := []contender{
-		{report.Quorate, quorateSystem{must(quorate.New(quorate.FromEnvironment())), quorate.AckQuorum}, nodes},
-		{report.Gateway, front, slices.Concat(nodes, []string{*gatewayPID})},
+		{report.Quorate, quorateSystem{current.client(), quorate.AckQuorum}, nodes},
+		{report.Gateway, front, current.servers()},
 		{report.KafkaDefault, newKafka(*brokers, false), javas},
 		{report.KafkaSync, newKafka(*brokers, true), javas},
 	}
 	results.Quorate.WarmUpS = warm(0, contenders[1]).Seconds()
 	results.Kafka.WarmUpS = warm(*warmUp, contenders[2:]...).Seconds()
-	pipelined := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return w.read == "" })
 	// After each step, so that an interruption doesn't lose the results so far.
 	save := func() { check(results.Save(*out)); check(report.RenderGateway(*out)) }
 	inRounds(*budget-crowdBudget, func(round int) {
-		measureRound(&results.Results, round, contenders, pipelined)
+		measureRound(&results.Results, round, contenders, pipelinedWorkloads)
 		results.RatesPeakMiB = peak()
 		save()
 	})
@@ -89,7 +87,7 @@ func (s kafkaSystem) crowd(limit time.Duration) *report.Crowd {
 	defer stop()
 	var producers, consumers sync.WaitGroup
 	var written, read atomic.Int64
-	value, since := ring[:1024], time.Now()
+	value, since := ring()[:1024], time.Now()
 	for n := range int32(crowdPairs) {
 		share := map[int32]kgo.Offset{}
 		for partition := n; partition < crowdPartitions; partition += crowdPairs {
@@ -127,19 +125,14 @@ func (s kafkaSystem) crowd(limit time.Duration) *report.Crowd {
 // Counts a consumer's records until the context ends.
 func consume(running context.Context, consumer *kgo.Client, read *atomic.Int64) {
 	defer consumer.Close()
-	next := map[int32]int64{}
+	next := nextOffsets{}
 	for {
 		fetches := consumer.PollFetches(running)
 		if running.Err() != nil {
 			return
 		}
 		check(fetches.Err())
-		fetches.EachRecord(func(r *kgo.Record) {
-			if r.Offset != next[r.Partition] {
-				check(fmt.Errorf("partition %d has offset %d in place of %d", r.Partition, r.Offset, next[r.Partition]))
-			}
-			next[r.Partition]++
-		})
+		fetches.EachRecord(func(r *kgo.Record) { check(next.advance(r)) })
 		read.Add(int64(fetches.NumRecords()))
 	}
 }

@@ -95,3 +95,14 @@ func (s kafkaSystem) read(log string, records int, see func([]byte)) {
 }
 
 func (s kafkaSystem) remove(log string) { must(s.admin.DeleteTopic(ctx, log)) }
+
+// The offset that a consumer expects next in each partition.
+type nextOffsets map[int32]int64
+
+func (next nextOffsets) advance(r *kgo.Record) error {
+	if r.Offset != next[r.Partition] {
+		return fmt.Errorf("partition %d has offset %d in place of %d", r.Partition, r.Offset, next[r.Partition])
+	}
+	next[r.Partition]++
+	return nil
+}

@@ -24,11 +24,12 @@ type values struct {
 }
 
 // The memory of all values. It is much larger than the window, so a value is acknowledged long before it is reused.
-var ring = func() []byte { b := make([]byte, 64<<20); rand.Read(b); return b }()
+var ring = sync.OnceValue(func() []byte { b := make([]byte, 64<<20); rand.Read(b); return b })
 
 func (v *values) next() []byte {
-	at := v.count * v.size % len(ring)
-	value := ring[at : at+v.size : at+v.size]
+	memory := ring()
+	at := v.count * v.size % len(memory)
+	value := memory[at : at+v.size : at+v.size]
 	binary.BigEndian.PutUint64(value, uint64(v.count))
 	v.count++
 	return value

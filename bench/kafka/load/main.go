@@ -3,7 +3,8 @@
 //
 // loads.go has the loads, which drive the interface in system.go; quorate.go and kafka.go implement it. measure.go
 // takes the figures, with the counters that machine.go reads from Linux. gateway.go is the comparison of
-// Quorate's Kafka gateway, which uses the same loads.
+// Quorate's Kafka gateway, and builds.go that of two builds; both use the same loads. typical.go runs the loads of
+// typical_loads.go, which have many partitions and the compressed records of events.go.
 package main
 
 import (
@@ -21,19 +22,17 @@ import (
 )
 
 var (
-	ctx         = context.Background()
-	began       = time.Now()
-	gateway     = flag.String("gateway", "", "the address of Quorate's Kafka gateway; with it, measure the gateway")
-	gatewayPID  = flag.String("gateway-pid", "", "the process id of the gateway")
-	brokers     = flag.String("brokers", "", "Kafka's addresses; Quorate's are in QUORATE_ENDPOINTS")
-	kafkaPIDs   = flag.String("kafka-pids", "", "the process ids of the brokers")
-	quoratePIDs = flag.String("quorate-pids", "", "the process ids of the nodes")
-	dir         = flag.String("dir", "", "a directory on the disk that both systems use")
-	out         = flag.String("out", "", "the directory for the results")
-	rounds      = flag.Int("rounds", 3, "measure everything this many times")
-	duration    = flag.Duration("duration", 2*time.Second, "the length of each measurement")
-	warmUp      = flag.Duration("warm-up", 170*time.Second, "the limit of Kafka's warm-up; Quorate gets one pass")
-	budget      = flag.Duration("budget", 7*time.Minute, "leave out rounds that would end after this time")
+	ctx        = context.Background()
+	began      = time.Now()
+	comparison = flag.String("comparison", "run", "run, gateway, typical or builds, as in versus.sh")
+	brokers    = flag.String("brokers", "", "Kafka's addresses")
+	kafkaPIDs  = flag.String("kafka-pids", "", "the process ids of the brokers")
+	dir        = flag.String("dir", "", "a directory on the disk that both systems use")
+	out        = flag.String("out", "", "the directory for the results")
+	rounds     = flag.Int("rounds", 3, "measure everything this many times")
+	duration   = flag.Duration("duration", 2*time.Second, "the length of each measurement")
+	warmUp     = flag.Duration("warm-up", report.FullWarmUp, "the length of Kafka's warm-up")
+	budget     = flag.Duration("budget", 15*time.Minute, "leave out rounds that would end after this time")
 )
 
 // Quorate flushes its state within ten seconds. Kafka runs an untimed load meanwhile, so that the flush is not charged
@@ -44,24 +43,37 @@ func main() {
 	var results report.Results
 	flag.StringVar(&results.Command, "command", "", "for the report: the command that repeats this run")
 	flag.StringVar(&results.Profile, "profile", "", "for the report: Quorate's build profile")
-	for name, cluster := range map[string]*report.Cluster{"quorate": &results.Quorate, "kafka": &results.Kafka} {
+	clusters := map[string]*report.Cluster{"quorate": &results.Quorate, "baseline": &results.Baseline, "kafka": &results.Kafka}
+	for name, cluster := range clusters {
 		flag.StringVar(&cluster.Version, name+"-version", "", "for the report: its version")
-		flag.StringVar(&cluster.Settings, name+"-settings", "defaults", "for the report: its settings")
+		flag.StringVar(&cluster.Settings, name+"-settings", "", "for the report: its settings")
 		flag.IntVar(&cluster.StartS, name+"-start", 0, "for the report: the seconds until it was ready")
 	}
+	var varied variation
+	flag.StringVar(&varied.only, "only", "", "typical: the names of the loads, separated by commas")
+	flag.IntVar(&varied.partitions, "partitions", 0, "typical: the partitions of each load")
+	flag.IntVar(&varied.rate, "rate", 0, "typical: the records a second of each paced load")
+	flag.StringVar(&varied.codec, "codec", "", "typical: the codec of each load")
 	flag.Parse()
-	if *gateway != "" {
+	switch *comparison {
+	case "run":
+		run(&results)
+	case "gateway":
 		runGateway(&report.GatewayResults{Results: results})
-		return
+	case "typical":
+		runTypical(&report.SideBySide{Results: results}, must(varied.loads()))
+	case "builds":
+		runBuilds(&report.SideBySide{Results: results})
+	default:
+		check(fmt.Errorf("there is no comparison %q", *comparison))
 	}
-	run(&results)
 }
 
 // Notes the circumstances of the run, and returns the process ids of both clusters.
 func begin(results *report.Results) (nodes, javas []string) {
 	results.Date = began.UTC().Format("2006-01-02 15:04 UTC")
 	results.Machine, results.DurationS = thisMachine(), duration.Seconds()
-	nodes, javas = strings.Fields(*quoratePIDs), strings.Fields(*kafkaPIDs)
+	nodes, javas = current.nodes(), strings.Fields(*kafkaPIDs)
 	results.Quorate.Fresh, results.Kafka.Fresh = resident(nodes, "VmRSS"), resident(javas, "VmRSS")
 	return nodes, javas
 }
@@ -107,7 +119,7 @@ func measureRound(results *report.Results, round int, contenders []contender, me
 // Compares Quorate's SDK with Kafka.
 func run(results *report.Results) {
 	nodes, javas := begin(results)
-	client := must(quorate.New(quorate.FromEnvironment()))
+	client := current.client()
 	contenders := []contender{
 		{report.Quorate, quorateSystem{client, quorate.AckQuorum}, nodes},
 		{report.QuorateAll, quorateSystem{client, quorate.AckAll}, nodes},

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"versus/report"
@@ -30,24 +31,32 @@ var workloads = []workload{
 	{report.Paced, paced, 1024, ""},
 }
 
+var pipelinedWorkloads = slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return w.read == "" })
+
 // Runs `work`, which returns its number of records, and takes the figures that all measurements have.
-func (c contender) observe(size int, work func() int) report.Figures {
-	jit, server, client, all := compiling(c.pids), cpu(c.pids...), cpu("self"), machineCPU()
+func observe(pids []string, work func() int) report.Figures {
+	jit, server, client, all := compiling(pids), cpu(pids...), cpu("self"), machineCPU()
 	began := time.Now()
 	records := float64(work())
 	seconds := time.Since(began).Seconds()
-	all, client, server = machineCPU()-all, cpu("self")-client, cpu(c.pids...)-server
-	memory := resident(c.pids, "VmRSS")
+	all, client, server = machineCPU()-all, cpu("self")-client, cpu(pids...)-server
+	memory := resident(pids, "VmRSS")
 	return report.Figures{
 		report.Records:     records / seconds,
-		report.Megabytes:   records * float64(size) / seconds / 1e6,
 		report.ServerCPU:   server / records * 1e6,
 		report.ClientCPU:   client / records * 1e6,
 		report.AllNodes:    memory.AllMiB,
 		report.LargestNode: memory.LargestMiB,
-		report.JITCores:    (compiling(c.pids) - jit) / seconds,
+		report.JITCores:    (compiling(pids) - jit) / seconds,
 		report.OtherCores:  max(0, all-server-client) / seconds,
 	}
+}
+
+// The same for records of one size.
+func (c contender) observe(size int, work func() int) report.Figures {
+	figures := observe(c.pids, work)
+	figures[report.Megabytes] = figures[report.Records] * float64(size) / 1e6
+	return figures
 }
 
 // The number of logs so far, which makes their names unique.
@@ -94,19 +103,16 @@ func (c contender) exercise(w workload, limit time.Duration) {
 }
 
 // Warms up the modes of one system in turns, for at least one pass, and returns how long that took. Java compiles a
-// method after many calls, so most of a pass consists of small requests. The warm-up ends before the limit if the
-// compilers have been nearly idle for two passes.
-func warm(limit time.Duration, contenders ...contender) time.Duration {
-	began, pids, calm := time.Now(), contenders[0].pids, 0
-	for pass := 0; pass == 0 || calm < 2 && time.Since(began) < limit; pass++ {
+// method after many calls, so most of a pass consists of small requests. The warm-up takes its whole time, because
+// compilers that are idle for a while may still have work ahead.
+func warm(length time.Duration, contenders ...contender) time.Duration {
+	began, pids := time.Now(), contenders[0].pids
+	for pass := 0; pass == 0 || time.Since(began) < length; pass++ {
 		c, since, jit := contenders[pass%len(contenders)], time.Now(), compiling(pids)
 		for n, w := range workloads {
 			c.exercise(w, []time.Duration{3 * *duration, *duration / 8, *duration / 8, *duration / 2}[n])
 		}
 		cores := (compiling(pids) - jit) / time.Since(since).Seconds()
-		if calm++; cores > 0.05 {
-			calm = 0
-		}
 		fmt.Fprintf(os.Stderr, "  warm-up of %s: %.0f s, JIT %.2f cores\n", c.name, time.Since(began).Seconds(), cores)
 	}
 	return time.Since(began)

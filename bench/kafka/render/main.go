@@ -1,4 +1,4 @@
-// Render rewrites the reports in a directory from its kafka.json and kafka-gateway.json, without measuring.
+// Render rewrites the reports in a directory from their .json files, without measuring.
 package main
 
 import (
@@ -22,7 +22,13 @@ func main() {
 
 func render(dir string) error {
 	found := false
-	for name, render := range map[string]func(string) error{"kafka.json": report.Render, report.GatewayFile: report.RenderGateway} {
+	renderers := map[string]func(string) error{
+		"kafka.json":          report.Render,
+		report.GatewayFile:    report.RenderGateway,
+		report.Typical.File(): report.Typical.Render,
+		report.Builds.File():  report.Builds.Render,
+	}
+	for name, render := range renderers {
 		if _, err := os.Stat(filepath.Join(dir, name)); os.IsNotExist(err) {
 			continue
 		}
@@ -32,7 +38,7 @@ func render(dir string) error {
 		}
 	}
 	if !found {
-		return fmt.Errorf("%s has neither kafka.json nor %s", dir, report.GatewayFile)
+		return fmt.Errorf("%s has no results, such as kafka.json", dir)
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func RenderGateway(dir string) error {
 	return os.WriteFile(filepath.Join(dir, "kafka-gateway.md"), []byte(r.markdown()), 0o644)
 }
 
-func (r *GatewayResults) complete() error { return r.has(gatewayLoads, gatewaySystems) }
+func (r *GatewayResults) complete() error { return r.has(gatewayLoads, gatewaySystems, columns) }
 
 func verdict(met bool) string {
 	if met {
@@ -95,7 +95,7 @@ func (r *GatewayResults) markdown() string {
 		row(&page, t.title, short(ours), short(theirs), ratio(ours, theirs), target, verdict(ours >= t.least*theirs))
 	}
 	fmt.Fprintf(&page, "\nBuild profile `%s`, %s, %g s per measurement.\n", r.Profile, r.rounds(), r.DurationS)
-	r.noise(&page)
+	r.caveats(&page)
 	r.memory(&page)
 	r.setup(&page, "Three servers of each system, one gateway", gatewayMethod)
 	for _, load := range gatewayLoads {

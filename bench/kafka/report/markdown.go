@@ -3,10 +3,14 @@ package report
 import (
 	"fmt"
 	"strings"
+	"time"
 )
 
 // A measurement is unreliable if Java's compilers or other programs used more cores than this.
 const noiseLimit = 0.2
+
+// FullWarmUp is how long Kafka needs on two cores to reach its speed.
+const FullWarmUp = 7 * time.Minute
 
 // The rows of the summary, except the last one, which is about memory.
 var headlines = []struct {
@@ -73,11 +77,15 @@ func (r *Results) summary(page *strings.Builder) {
 	row(page, "peak resident memory of the largest node, MiB", short(ours), short(theirs), "–", ratio(ours, theirs), "lower")
 	fmt.Fprintf(page, "\nBuild profile `%s`, %s, %g s per measurement. ", r.Profile, r.rounds(), r.DurationS)
 	page.WriteString("Both modes of Kafka run on the same brokers, so they share one memory peak.\n")
-	r.noise(page)
+	r.caveats(page)
 	page.WriteString("\n![Appends, reads and latency of Quorate and Kafka](kafka.svg)\n")
 }
 
-func (r *Results) noise(page *strings.Builder) {
+func (r *Results) caveats(page *strings.Builder) {
+	if r.Kafka.Version != "" && r.Kafka.WarmUpS < FullWarmUp.Seconds() {
+		fmt.Fprintf(page, "\n**These figures may understate Kafka.** It warmed up for %.0f s, ", r.Kafka.WarmUpS)
+		fmt.Fprintf(page, "and can need %.0f s on two cores to reach its speed.\n", FullWarmUp.Seconds())
+	}
 	noisy := 0
 	for _, m := range r.Measurements {
 		if max(m.Figures[JITCores], m.Figures[OtherCores]) > noiseLimit {
@@ -95,9 +103,12 @@ func (r *Results) setup(page *strings.Builder, servers, method string) {
 	fmt.Fprintf(page, "The 15-minute load average before the run was %.1f.\n\nCommand: `%s`\n", m.LoadAverage, r.Command)
 	page.WriteString("\n| | version | settings | ready after | warm-up |\n|---|---|---|--:|--:|\n")
 	cluster := func(name string, c Cluster) {
-		row(page, name, c.Version, c.Settings, fmt.Sprintf("%d s", c.StartS), fmt.Sprintf("%.0f s", c.WarmUpS))
+		if c.Version != "" {
+			row(page, name, c.Version, c.Settings, fmt.Sprintf("%d s", c.StartS), fmt.Sprintf("%.0f s", c.WarmUpS))
+		}
 	}
 	cluster("Quorate", r.Quorate)
+	cluster(Baseline, r.Baseline)
 	cluster("Kafka", r.Kafka)
 	page.WriteString(method)
 	if r.Rounds > 1 {
@@ -116,9 +127,8 @@ func (r *Results) table(page *strings.Builder, load string, systems []string) {
 		cells := []string{system}
 		for _, c := range columns(load) {
 			cell := short(r.median(load, system, c.figure))
-			if r.Rounds > 1 && (c.figure == Records || c.figure == P99) {
-				values := r.values(load, system, c.figure)
-				cell += fmt.Sprintf(" (%s–%s)", short(values[0]), short(values[len(values)-1]))
+			if c.figure == Records || c.figure == P99 {
+				cell += r.spread(load, system, c.figure)
 			}
 			cells = append(cells, cell)
 		}

@@ -116,3 +116,13 @@ func TestIncompleteResultsAreRejected(t *testing.T) {
 		t.Errorf("the error does not name the incomplete load: %v", err)
 	}
 }
+
+func TestAPageWarnsOfAShortWarmUp(t *testing.T) {
+	for seconds, want := range map[float64]bool{0: true, 178: true, 420: false} {
+		r := sample(1)
+		r.Kafka.WarmUpS = seconds
+		if got := strings.Contains(rendered(t, r, "kafka.md"), "may understate Kafka"); got != want {
+			t.Errorf("after %v s, the warning is shown: %v", seconds, got)
+		}
+	}
+}

@@ -1,5 +1,5 @@
 // Package report stores the raw measurements in kafka.json, and derives kafka.md and kafka.svg from that file alone.
-// kafka-gateway.json and kafka-gateway.md are the same for the Kafka gateway.
+// kafka-gateway.json and kafka-gateway.md are the same for the Kafka gateway, and each [Page] has such a pair of files.
 package report
 
 import (
@@ -43,6 +43,9 @@ const (
 	LargestNode Figure = "largest_node_mib"
 	JITCores    Figure = "jit_cores"
 	OtherCores  Figure = "other_cores"
+
+	ReplayRecords   Figure = "replay_records_per_s"
+	ReplayServerCPU Figure = "replay_server_cpu_us_per_record"
 )
 
 // Figures are the values of one measurement. Reads have no latencies and no disk writes.
@@ -68,8 +71,8 @@ type Cluster struct {
 	Settings string   `json:"settings"`
 	StartS   int      `json:"start_s"`
 	WarmUpS  float64  `json:"warm_up_s"`
-	Fresh    Resident `json:"memory_after_start"`
-	Peak     Resident `json:"memory_peak"`
+	Fresh    Resident `json:"memory_after_start,omitzero"`
+	Peak     Resident `json:"memory_peak,omitzero"`
 }
 
 // The Machine runs all servers and the load generator.
@@ -90,7 +93,8 @@ type Results struct {
 	Rounds       int           `json:"rounds"`
 	DurationS    float64       `json:"duration_s"`
 	Quorate      Cluster       `json:"quorate"`
-	Kafka        Cluster       `json:"kafka"`
+	Kafka        Cluster       `json:"kafka,omitzero"`
+	Baseline     Cluster       `json:"baseline,omitzero"`
 	Measurements []Measurement `json:"measurements"`
 }
 

@@ -30,10 +30,10 @@ func columns(load string) []column {
 	return slices.DeleteFunc(all, func(c column) bool { return c.figure == P50 || c.figure == P99 || c.figure == Disk })
 }
 
-func (r *Results) complete() error { return r.has(loads, systems) }
+func (r *Results) complete() error { return r.has(loads, systems, columns) }
 
 // Fails unless each cell of each table has one value per round. The rest of this package relies on that.
-func (r *Results) has(loads, systems []string) error {
+func (r *Results) has(loads, systems []string, columns func(load string) []column) error {
 	for _, load := range loads {
 		for _, system := range systems {
 			for _, c := range columns(load) {
@@ -61,6 +61,15 @@ func (r *Results) median(load, system string, figure Figure) float64 {
 	values := r.values(load, system, figure)
 	last := len(values) - 1
 	return (values[last/2] + values[(last+1)/2]) / 2
+}
+
+// The lowest and the highest round, to follow a median.
+func (r *Results) spread(load, system string, figure Figure) string {
+	if r.Rounds == 1 {
+		return ""
+	}
+	values := r.values(load, system, figure)
+	return fmt.Sprintf(" (%s–%s)", short(values[0]), short(values[len(values)-1]))
 }
 
 // Formats a figure with at most two decimals, and with commas between thousands.
