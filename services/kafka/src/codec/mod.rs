@@ -2,24 +2,24 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `header` | the fixed part of a batch |
-//! | `decompress` | gzip, snappy, lz4 and zstd, into a buffer of a fixed size |
 //! | `decode` | from Kafka's batch to the one that the log stores |
 //! | `stored`, `writer` | from stored records to Kafka's batch |
-//! | `input` | reading numbers and strings from untrusted bytes |
+//! | `verbatim` | serving the batches that were stored as their producers compressed them |
+//!
+//! Nodes read this format too, so its parser is in `quorate_packing::kafka`.
 
 mod decode;
-mod decompress;
-mod header;
-mod input;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod verbatim;
 mod writer;
+
+pub(crate) use quorate_packing::kafka::Header;
 
 pub(crate) use self::{
     decode::{Rules, decode},
-    header::Header,
+    verbatim::{has_zstd, write_verbatim},
     stored::stored_records,
     writer::BatchWriter,
 };

@@ -3,8 +3,8 @@
 //! The numbers of the fields are those of `RecordBatch`, `Record` and `Header` in `log.proto`.
 
 use kafka_protocol::ResponseError;
+use quorate_packing::input::{Input, from_zigzag};
 
-use super::input::{Input, from_zigzag};
 use crate::refusal::Refusal;
 
 /// A record as Kafka's clients see it. `None` is null.

@@ -2,11 +2,9 @@
 
 use bytes::BufMut;
 use prost::encoding::encoded_len_varint;
+use quorate_packing::{input::to_zigzag, kafka::{HEADER_BYTES, Header, LOG_APPEND_TIME}};
 
-use super::{
-    header::{CHECKSUM_AT, CHECKSUM_FROM, FORMAT, HEADER_BYTES, LENGTH_FROM, LOG_APPEND_TIME},
-    stored::StoredRecord,
-};
+use super::stored::StoredRecord;
 
 /// Writes one batch, or several where Kafka's format requires it. The output is complete only after `finish` or
 /// `finish_at`.
@@ -128,41 +126,28 @@ impl<'a> BatchWriter<'a> {
     }
 
     fn write_header(&mut self) {
-        let batch = &mut self.out[self.start..];
-        let length = batch.len() - LENGTH_FROM;
-        let mut header = &mut batch[..HEADER_BYTES];
-        header.put_i64(self.base_offset);
-        header.put_i32(length as i32);
-        let checksum = 0;
-        header.put_i32(self.leader_epoch);
-        header.put_u8(FORMAT);
-        header.put_u32(checksum);
-        header.put_u16(if self.log_append_time { LOG_APPEND_TIME } else { 0 });
-        header.put_i32((self.last_offset - self.base_offset) as i32);
-        header.put_i64(self.base_timestamp_ms);
-        header.put_i64(self.max_timestamp_ms);
-        let (producer_id, producer_epoch, base_sequence) = (-1, -1, -1);
-        header.put_i64(producer_id);
-        header.put_i16(producer_epoch);
-        header.put_i32(base_sequence);
-        header.put_i32(self.records);
-        let checksum = crc32c::crc32c(&batch[CHECKSUM_FROM..]);
-        batch[CHECKSUM_AT..CHECKSUM_FROM].copy_from_slice(&checksum.to_be_bytes());
+        let header = Header {
+            base_offset: self.base_offset,
+            leader_epoch: self.leader_epoch,
+            attributes: if self.log_append_time { LOG_APPEND_TIME } else { 0 },
+            last_offset_delta: (self.last_offset - self.base_offset) as i32,
+            base_timestamp_ms: self.base_timestamp_ms,
+            max_timestamp_ms: self.max_timestamp_ms,
+            records: self.records,
+            ..Header::EMPTY
+        };
+        header.seal(&mut self.out[self.start..]);
     }
 }
 
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)) as u64
-}
-
 fn signed_len(value: i64) -> usize {
-    encoded_len_varint(zigzag(value))
+    encoded_len_varint(to_zigzag(value))
 }
 
 /// Not with `BufMut`, which calls `memcpy` for each byte.
 #[inline]
 fn put_signed(out: &mut Vec<u8>, value: i64) {
-    let mut rest = zigzag(value);
+    let mut rest = to_zigzag(value);
     while rest >= 0x80 {
         out.push(rest as u8 | 0x80);
         rest >>= 7;

@@ -2,19 +2,22 @@
 
 /// The bytes that have not been read yet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Input<'a>(pub &'a [u8]);
+pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    #[inline]
     pub fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         let taken;
         (taken, self.0) = self.0.split_at_checked(length)?;
         Some(taken)
     }
 
+    #[inline]
     pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         self.take(N)?.try_into().ok()
     }
@@ -28,7 +31,8 @@ impl<'a> Input<'a> {
             value |= u64::from(byte & 0x7f) << (7 * at);
             if byte < 0x80 {
                 self.0 = &self.0[at + 1..];
-                return Some(value);
+                // The tenth byte holds only the highest bit.
+ return (at < 9 || byte <= 1).then_some(value);
             }
         }
         None
@@ -38,18 +42,16 @@ impl<'a> Input<'a> {
     pub fn signed(&mut self) -> Option<i64> {
         self.unsigned().map(from_zigzag)
     }
-
-    /// Bytes after their signed length, which is -1 for null.
-    #[inline]
-    pub fn nullable(&mut self) -> Option<Option<&'a [u8]>> {
-        match self.signed()? {
-            -1 => Some(None),
-            length => self.take(usize::try_from(length).ok()?).map(Some),
-        }
-    }
 }
 
 /// Kafka and protobuf both keep the sign in the lowest bit.
-pub(super) fn from_zigzag(value: u64) -> i64 {
+#[inline]
+pub fn from_zigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
+}
+
+/// The inverse of [`from_zigzag`].
+#[inline]
+pub fn to_zigzag(value: i64) -> u64 {
+    ((value << 1) ^ (value >> 63)) as u64
 }

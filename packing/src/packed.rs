@@ -1,0 +1,101 @@
+//! A packed batch, and the ways to and from it.
+
+use bytes::Bytes;
+
+use crate::{UnpackError, kafka, zstd};
+
+/// The size of the largest plain batch.
+pub const MAX_PLAIN_BYTES: usize = 4 << 20;
+
+/// [`pack`] leaves smaller batches plain.
+pub const MIN_PACKED_BYTES: usize = 4 << 10;
+
+/// This much of a batch is compressed first, so that random data costs little.
+const PROBE_BYTES: usize = 4 << 10;
+
+/// A short text has fewer repetitions than a long one, so the probe need not shrink to half.
+const MAX_PROBE_RESULT_BYTES: usize = PROBE_BYTES * 7 / 10;
+
+/// How a batch is packed. The numbers are stored, and are those of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Packing {
+    /// One zstd frame of the plain batch, without a dictionary, whose window covers the batch.
+    Zstd = 1,
+    /// One or more compressed Kafka batches, as [`kafka::Records::normalized`] returns them.
+    Kafka = 2,
+}
+
+impl Packing {
+    /// Returns the packing's number.
+    #[must_use]
+    pub fn code(self) -> u8 {
+        self as u8
+    }
+
+    /// Returns the packing with this number.
+    #[must_use]
+    pub fn from_code(code: u8) -> Option<Self> {
+        [Self::Zstd, Self::Kafka].into_iter().find(|packing| packing.code() == code)
+    }
+}
+
+/// A packed batch. Only [`Self::unpack`] checks what it claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Packed {
+    pub packing: Packing,
+    pub bytes: Bytes,
+    /// The checksum of `bytes`.
+    pub crc32c: u32,
+    /// The exact size of the plain batch.
+    pub plain_bytes: u32,
+}
+
+impl Packed {
+    /// Computes the checksum.
+    #[must_use]
+    pub fn new(packing: Packing, bytes: Bytes, plain_bytes: u32) -> Self {
+        Self { packing, crc32c: crc32c::crc32c(&bytes), bytes, plain_bytes }
+    }
+
+    /// Returns the plain batch, whose records the caller still has to check. Time and memory are proportional to
+    /// `plain_bytes`, whatever the compressed data claims.
+    ///
+    /// # Errors
+    /// [`UnpackError`], unless all of `bytes` result in exactly `plain_bytes`.
+    pub fn unpack(&self) -> Result<Bytes, UnpackError> {
+        let stated = self.plain_bytes as usize;
+        if stated > MAX_PLAIN_BYTES {
+            return Err(UnpackError::TooLarge { limit: MAX_PLAIN_BYTES });
+        }
+        if self.bytes.len() > stated {
+            return Err(UnpackError::LargerThanPlain { packed: self.bytes.len(), plain: stated });
+        }
+        if crc32c::crc32c(&self.bytes) != self.crc32c {
+            return Err(UnpackError::Checksum);
+        }
+        let unpacked = match self.packing {
+            Packing::Zstd => zstd::unpack(&self.bytes, stated),
+            Packing::Kafka => kafka::unpack(&self.bytes, stated),
+        };
+        match unpacked {
+            Ok(plain) if plain.len() == stated => Ok(plain.into()),
+            Ok(plain) => Err(UnpackError::WrongSize { stated, actual: plain.len() }),
+            Err(UnpackError::TooLarge { .. }) => Err(UnpackError::TooLarge { limit: stated }),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Packs a plain batch with zstd, if that at least halves it. Nodes write small batches twice and large ones once, so
+/// a smaller gain could become a loss.
+#[must_use]
+pub fn pack(plain: &[u8]) -> Option<Packed> {
+    if !(MIN_PACKED_BYTES..=MAX_PLAIN_BYTES).contains(&plain.len()) {
+        return None;
+    }
+    if plain.len() >= 2 * PROBE_BYTES {
+        zstd::compress(&plain[..PROBE_BYTES], MAX_PROBE_RESULT_BYTES)?;
+    }
+    let frame = zstd::compress(plain, plain.len() / 2)?;
+    Some(Packed::new(Packing::Zstd, frame.into(), plain.len() as u32))
+}
