@@ -5,17 +5,15 @@
 //! batches joined together are therefore a batch again. A producer uses that to combine waiting
 //! appends.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use prost::{
     Message,
     encoding::{decode_varint, encode_varint, encoded_len_varint},
 };
+use quorate_packing::{MAX_PLAIN_BYTES, Packed, Packing, kafka};
 use quorate_proto::v1 as wire;
 
-use crate::{
-    borrowed::Borrowed,
-    errors::{Error, Result},
-};
+use crate::errors::{Error, Result};
 
 /// Largest size of a record in bytes: value, key and headers together.
 pub const MAX_RECORD_BYTES: usize = 1024 * 1024;
@@ -29,6 +27,8 @@ pub const MAX_KEY_BYTES: usize = 64 * 1024;
 pub const MAX_HEADERS: usize = 64;
 /// Largest size of all headers of one record in bytes: names and values together.
 pub const MAX_HEADER_BYTES: usize = 64 * 1024;
+
+const _: () = assert!(MAX_BATCH_BYTES == MAX_PLAIN_BYTES && MAX_HEADERS == kafka::MAX_HEADERS);
 
 /// Tag of a record in a serialized batch: field 1, length-delimited.
 const RECORD_TAG: u8 = 0x0a;
@@ -180,6 +180,14 @@ pub struct Batch {
     bytes: Bytes,
     crc32c: u32,
     records: u32,
+    sent: Option<Box<Sent>>,
+}
+
+/// How a Kafka producer sent a batch. It is smaller than the plain batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Sent {
+    bytes: u32,
+    packed: Option<Packed>,
 }
 
 impl Batch {
@@ -214,9 +222,37 @@ impl Batch {
         self.records
     }
 
+    /// For the Kafka gateway: notes that a producer sent these records compressed, in `bytes`. Nodes store
+    /// `kafka_batches` in their place, which must unpack to exactly this batch. Both are ignored unless they are
+    /// smaller than the batch, and when a producer joins it with others.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sent_as(mut self, bytes: usize, kafka_batches: Option<Bytes>) -> Self {
+        if bytes < self.bytes.len() {
+            let plain_bytes = self.bytes.len() as u32;
+            let packed = kafka_batches.map(|sent| Packed::new(Packing::Kafka, sent, plain_bytes));
+            self.sent = Some(Box::new(Sent { bytes: bytes as u32, packed }));
+        }
+        self
+    }
+
+    /// Returns the size that [`Self::sent_as`] has noted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sent_bytes(&self) -> Option<u32> {
+        self.sent.as_ref().map(|sent| sent.bytes)
+    }
+
+    /// Returns the packed form that [`Self::sent_as`] has noted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn packed(&self) -> Option<&Packed> {
+        self.sent.as_ref()?.packed.as_ref()
+    }
+
     /// A batch that was encoded earlier.
     pub(crate) fn encoded(bytes: Bytes, records: u32) -> Self {
-        Self { crc32c: crc32c::crc32c(&bytes), bytes, records }
+        Self { crc32c: crc32c::crc32c(&bytes), bytes, records, sent: None }
     }
 
     /// Joins batches into one, in order. The caller has to respect the limits.
@@ -228,7 +264,7 @@ impl Batch {
         batches.iter().for_each(|b| bytes.extend_from_slice(&b.bytes));
         let records = batches.iter().map(|b| b.records).sum();
         assert!(bytes.len() <= MAX_BATCH_BYTES, "joined batches stay within the limit");
-        Self { crc32c: crc32c::crc32c(&bytes), bytes: bytes.freeze(), records }
+        Self { crc32c: crc32c::crc32c(&bytes), bytes: bytes.freeze(), records, sent: None }
     }
 
     /// A batch for each record.
@@ -251,12 +287,13 @@ impl Batch {
     ) -> wire::AppendPart {
         wire::AppendPart {
             log: log.to_owned(),
+            // The transport sends either this or `batch`.
+            packed: self.packed().cloned().map(wire::Packed::from),
+            sent_bytes: self.sent_bytes(),
             batch: self.bytes,
             batch_crc32c: Some(self.crc32c),
             records: Vec::new(),
             conditions: Some(conditions),
-            packed: None,
-            sent_bytes: None,
         }
     }
 }
@@ -264,7 +301,7 @@ impl Batch {
 /// Builds a [`Batch`] record by record, for example up to a certain size.
 #[derive(Debug, Default)]
 pub struct BatchBuilder {
-    bytes: BytesMut,
+    bytes: Vec<u8>,
     records: u32,
 }
 
@@ -278,7 +315,7 @@ impl BatchBuilder {
     /// Creates an empty builder that has memory for a batch of this many bytes.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
-        Self { bytes: BytesMut::with_capacity(bytes.min(MAX_BATCH_BYTES)), records: 0 }
+        Self { bytes: Vec::with_capacity(bytes.min(MAX_BATCH_BYTES)), records: 0 }
     }
 
     /// Adds a record. If that fails, the builder stays as it was.
@@ -352,7 +389,7 @@ impl BatchBuilder {
         let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let header_bytes = headers.iter().map(|(name, value)| name.len() + len(*value)).sum();
         check_sizes(len(value), len(key), headers.len(), header_bytes)?;
-        let record = Borrowed { key, value, headers, timestamp_ms };
+        let record = quorate_packing::Record { key, value, headers, timestamp_ms };
         self.begin(record.encoded_len())?;
         record.encode(&mut self.bytes);
         Ok(())
@@ -371,7 +408,7 @@ impl BatchBuilder {
         let records = self.records as usize + 1;
         within("record number", records, "MAX_BATCH_RECORDS", MAX_BATCH_RECORDS)?;
         self.bytes.reserve(more);
-        self.bytes.put_u8(RECORD_TAG);
+        self.bytes.push(RECORD_TAG);
         encode_varint(length as u64, &mut self.bytes);
         self.records += 1;
         Ok(())
@@ -403,8 +440,8 @@ impl BatchBuilder {
         if self.is_empty() {
             return Err(Error::invalid("an append needs at least one record"));
         }
-        let bytes = self.bytes.freeze();
-        Ok(Batch { crc32c: crc32c::crc32c(&bytes), bytes, records: self.records })
+        let bytes = Bytes::from(self.bytes);
+        Ok(Batch { crc32c: crc32c::crc32c(&bytes), bytes, records: self.records, sent: None })
     }
 }
 

@@ -118,7 +118,6 @@ mod available;
 mod backoff;
 mod batch;
 mod bookmark;
-mod borrowed;
 mod call;
 mod client;
 mod commit;

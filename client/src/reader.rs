@@ -14,7 +14,7 @@ use crate::{
     position::Position,
     read_progress::{ReadProgress, Start},
     session::{Reading, Session},
-    stored::{ReadBatch, ReadRecord},
+    stored::{ReadBatch, ReadRecord, packings},
     transport::Endpoint,
 };
 
@@ -36,6 +36,7 @@ pub struct Read {
     incarnation: Option<u64>,
     session: Option<Session>,
     verify: bool,
+    keep_kafka_batches: bool,
 }
 
 impl Client {
@@ -66,6 +67,7 @@ impl Client {
             incarnation: None,
             session: None,
             verify: true,
+            keep_kafka_batches: false,
         }
     }
 }
@@ -148,6 +150,13 @@ impl Read {
         self
     }
 
+    /// For the Kafka gateway: see [`ReadBatch::kafka_batches`].
+    #[doc(hidden)]
+    pub fn keep_kafka_batches(mut self) -> Self {
+        self.keep_kafka_batches = true;
+        self
+    }
+
     /// Sets whether to check each batch against its CRC32C. Default: `true`.
     pub fn verify_checksums(mut self, verify: bool) -> Self {
         self.verify = verify;
@@ -176,6 +185,7 @@ impl Read {
         progress.push(first.batches);
         let end = self.to_offset.unwrap_or(u64::MAX).min(header.next_offset);
         Ok(Reader {
+            keep_kafka_batches: self.keep_kafka_batches,
             feed,
             progress,
             end,
@@ -200,7 +210,7 @@ impl Read {
             max_bytes: self.max_bytes,
             consistency: Some(required.to_wire()),
             incarnation: self.incarnation,
-            packings: Vec::new(),
+            packings: packings(self.keep_kafka_batches),
         };
         let resume_timeout = Some(self.client.timeout());
         Feed::open(
@@ -222,6 +232,7 @@ impl Read {
 pub struct Reader {
     feed: Feed,
     progress: ReadProgress,
+    keep_kafka_batches: bool,
     end: u64,
     /// `None`: no limit.
     records_left: Option<u64>,
@@ -293,6 +304,7 @@ impl Reader {
                 self.feed.finish().await;
                 return Ok(None);
             }
+            let keep_kafka_batches = self.keep_kafka_batches;
             let Self { feed, progress, end, records_left, bytes_left, start, log, header, .. } =
                 self;
             let rest = || {
@@ -310,7 +322,7 @@ impl Reader {
                             .to_wire(),
                     ),
                     incarnation: Some(header.incarnation),
-                    packings: Vec::new(),
+                    packings: packings(keep_kafka_batches),
                 })
             };
             match feed.next(rest).await? {
@@ -339,7 +351,7 @@ impl Reader {
         if offsets.is_empty() || self.bytes_left == Some(0) {
             return None;
         }
-        let bytes = batch.bytes().len() as u64;
+        let bytes = batch.plain_len() as u64;
         self.records_left = self.records_left.map(|left| left - (offsets.end - offsets.start));
         self.bytes_left = self.bytes_left.map(|left| left.saturating_sub(bytes));
         Some(batch)

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use quorate_packing::{Packed, Packing, UnpackError};
 use quorate_proto::v1 as wire;
 
 use crate::{
@@ -34,18 +35,47 @@ pub struct ReadBatch {
     visible: Range<u64>,
     timestamp_ms: u64,
     bytes: Bytes,
+    /// The batch, if it has not been unpacked. `bytes` is empty then.
+    packed: Option<Box<Packed>>,
     crc32c: u32,
     writer_epoch: Option<u64>,
     producer: Option<(ProducerId, u64)>,
 }
 
+/// The packings that a reader asks for.
+pub(crate) fn packings(keep_kafka_batches: bool) -> Vec<i32> {
+    let kafka = keep_kafka_batches.then_some(wire::Packing::Kafka);
+    [wire::Packing::Zstd].into_iter().chain(kafka).map(i32::from).collect()
+}
+
+pub(crate) fn not_unpacked(first_offset: u64, error: &UnpackError) -> Error {
+    Error::corrupt(format!("the batch at offset {first_offset} can't be unpacked: {error}"))
+}
+
+fn verify_checksum(first_offset: u64, bytes: &[u8], crc32c: u32) -> Result<()> {
+    if crc32c::crc32c(bytes) == crc32c {
+        return Ok(());
+    }
+    Err(Error::corrupt(format!(
+        "the batch at offset {first_offset} is damaged: its checksum does not match"
+    )))
+}
+
 impl ReadBatch {
+    /// Kafka's batches stay packed, because nodes send them only to a reader that wants them so.
     pub(crate) fn from_wire(batch: wire::StoredBatch, verify: bool) -> Result<Self> {
         let first = batch.first_offset;
-        if verify && crc32c::crc32c(&batch.batch) != batch.batch_crc32c {
-            return Err(Error::corrupt(format!(
-                "the batch at offset {first} is damaged: its checksum does not match"
-            )));
+        let failed = |error: UnpackError| not_unpacked(first, &error);
+        let mut packed = batch.packed.map(Packed::try_from).transpose().map_err(failed)?;
+        let bytes = match packed.take_if(|packed| packed.packing != Packing::Kafka) {
+            Some(packed) => packed.unpack().map_err(failed)?,
+            None => batch.batch,
+        };
+        if verify {
+            match &packed {
+                Some(packed) => verify_checksum(first, &packed.bytes, packed.crc32c)?,
+                None => verify_checksum(first, &bytes, batch.batch_crc32c)?,
+            }
         }
         let Some(end) = first.checked_add(batch.count.into()) else {
             return Err(Error::corrupt(format!("a batch at offset {first} has too many records")));
@@ -56,13 +86,44 @@ impl ReadBatch {
             count: batch.count,
             visible: batch.visible_from.max(first)..visible_to,
             timestamp_ms: batch.timestamp_ms,
-            bytes: batch.batch,
+            bytes,
+            packed: packed.map(Box::new),
             crc32c: batch.batch_crc32c,
             writer_epoch: batch.writer_epoch,
             producer: batch
                 .producer
                 .and_then(|p| Some((ProducerId(p.id.as_ref().try_into().ok()?), p.sequence))),
         })
+    }
+
+    /// For the Kafka gateway, after `keep_kafka_batches`: returns the compressed batches of a Kafka producer, if the
+    /// batch is stored so. Its bytes and records are then available only from [`Self::unpacked`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn kafka_batches(&self) -> Option<&Bytes> {
+        self.packed.as_ref().map(|packed| &packed.bytes)
+    }
+
+    /// Returns the batch without [`Self::kafka_batches`].
+    ///
+    /// # Errors
+    /// [`Corrupt`](crate::ErrorKind::Corrupt) if they don't result in the batch that was appended.
+    #[doc(hidden)]
+    pub fn unpacked(&self) -> Result<Self> {
+        let mut plain = self.clone();
+        if let Some(packed) = plain.packed.take() {
+            plain.bytes =
+                packed.unpack().map_err(|error| not_unpacked(self.first_offset, &error))?;
+            verify_checksum(self.first_offset, &plain.bytes, self.crc32c)?;
+        }
+        Ok(plain)
+    }
+
+    /// Returns the size of the [unpacked](Self::unpacked) batch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plain_len(&self) -> usize {
+        self.packed.as_ref().map_or(self.bytes.len(), |packed| packed.plain_bytes as usize)
     }
 
     /// Hides the records before `offset`.

@@ -15,7 +15,7 @@ use crate::{
     read_progress::{ReadProgress, Start},
     runtime::Moment,
     session::{Reading, Session},
-    stored::ReadBatch,
+    stored::{ReadBatch, packings},
     table::{KeyFilter, Row},
     transport::Endpoint,
 };
@@ -46,6 +46,7 @@ pub struct Tail {
     header_interval: Duration,
     resume_timeout: Option<Duration>,
     verify: bool,
+    keep_kafka_batches: bool,
     on_trimmed: OnTrimmed,
     filter: Option<KeyFilter>,
     offsets_only: bool,
@@ -79,6 +80,7 @@ impl Client {
             header_interval: HEADER_INTERVAL,
             resume_timeout: Some(RESUME_TIMEOUT),
             verify: true,
+            keep_kafka_batches: false,
             on_trimmed: OnTrimmed::Fail,
             filter: None,
             offsets_only: false,
@@ -188,6 +190,13 @@ impl Tail {
         self
     }
 
+    /// For the Kafka gateway: see [`ReadBatch::kafka_batches`].
+    #[doc(hidden)]
+    pub fn keep_kafka_batches(mut self) -> Self {
+        self.keep_kafka_batches = true;
+        self
+    }
+
     /// Sets whether to check each batch against its CRC32C. Default: `true`.
     pub fn verify_checksums(mut self, verify: bool) -> Self {
         self.verify = verify;
@@ -220,7 +229,7 @@ impl Tail {
                 header_interval_ms: interval_ms.max(1),
                 filter: self.filter.take().map(KeyFilter::into_wire),
                 offsets_only: self.offsets_only,
-                packings: Vec::new(),
+                packings: packings(self.keep_kafka_batches),
             };
             let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
             let (feed, header, first) = loop {

@@ -32,7 +32,7 @@ impl<'a> Input<'a> {
             if byte < 0x80 {
                 self.0 = &self.0[at + 1..];
                 // The tenth byte holds only the highest bit.
- return (at < 9 || byte <= 1).then_some(value);
+                return (at < 9 || byte <= 1).then_some(value);
             }
         }
         None

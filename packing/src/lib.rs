@@ -25,6 +25,6 @@ mod zstd;
 
 pub use self::{
     error::UnpackError,
-    packed::{MAX_PLAIN_BYTES, MIN_PACKED_BYTES, Packed, Packing, pack},
+    packed::{MAX_PLAIN_BYTES, MIN_PACKED_BYTES, Packed, Packing, is_promising, pack},
     record::Record,
 };

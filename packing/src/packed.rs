@@ -16,6 +16,14 @@ const PROBE_BYTES: usize = 4 << 10;
 /// A short text has fewer repetitions than a long one, so the probe need not shrink to half.
 const MAX_PROBE_RESULT_BYTES: usize = PROBE_BYTES * 7 / 10;
 
+/// Of 256 random bytes, 162 are distinct on average, with a standard deviation of 5. Text has fewer than 100.
+const MAX_DISTINCT_BYTES: usize = 140;
+
+/// Spreads 256 samples over the probe. It is odd, so that it doesn't keep hitting one field of aligned data.
+const SAMPLE_STRIDE: usize = 15;
+
+const _: () = assert!(PROBE_BYTES <= MIN_PACKED_BYTES && 256 * SAMPLE_STRIDE <= PROBE_BYTES);
+
 /// How a batch is packed. The numbers are stored, and are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Packing {
@@ -90,12 +98,30 @@ impl Packed {
 /// a smaller gain could become a loss.
 #[must_use]
 pub fn pack(plain: &[u8]) -> Option<Packed> {
-    if !(MIN_PACKED_BYTES..=MAX_PLAIN_BYTES).contains(&plain.len()) {
+    if !is_promising(plain) {
         return None;
-    }
-    if plain.len() >= 2 * PROBE_BYTES {
-        zstd::compress(&plain[..PROBE_BYTES], MAX_PROBE_RESULT_BYTES)?;
     }
     let frame = zstd::compress(plain, plain.len() / 2)?;
     Some(Packed::new(Packing::Zstd, frame.into(), plain.len() as u32))
+}
+
+/// Whether [`pack`] would try to compress the whole batch. This reads only its beginning.
+#[must_use]
+pub fn is_promising(plain: &[u8]) -> bool {
+    if !(MIN_PACKED_BYTES..=MAX_PLAIN_BYTES).contains(&plain.len()) {
+        return false;
+    }
+    let probe = &plain[..PROBE_BYTES];
+    if looks_random(probe) {
+        return false;
+    }
+    plain.len() < 2 * PROBE_BYTES || zstd::compress(probe, MAX_PROBE_RESULT_BYTES).is_some()
+}
+
+fn looks_random(probe: &[u8]) -> bool {
+    let mut seen = [false; 256];
+    for byte in probe.iter().step_by(SAMPLE_STRIDE).take(256) {
+        seen[usize::from(*byte)] = true;
+    }
+    seen.iter().filter(|seen| **seen).count() > MAX_DISTINCT_BYTES
 }

@@ -71,6 +71,9 @@ pub const ACTING_FOR: &str = "quorate-acting-for";
 /// A header like `grpc-timeout`, whose time starts when the whole request has arrived.
 pub const TIMEOUT_AFTER_ARRIVAL: &str = "quorate-timeout";
 
+/// A header of the response to `AppendStream`. It means the same as `accepts_packed`, and arrives before any answer.
+pub const ACCEPTS_PACKED: &str = "quorate-accepts-packed";
+
 /// The credit with which each tail of a `TailMany` stream starts.
 pub const TAIL_CREDIT_BYTES: u32 = 1024 * 1024;
 

@@ -47,6 +47,7 @@ pub struct ClientBuilder {
     zone: Option<String>,
     hedging: Option<Hedging>,
     share_reads: bool,
+    pack_batches: bool,
     transport: Option<Arc<dyn Transport>>,
     on_waiting: Option<Listener>,
     security: security::Settings,
@@ -67,6 +68,7 @@ impl Default for ClientBuilder {
             zone: None,
             hedging: None,
             share_reads: true,
+            pack_batches: true,
             transport: None,
             on_waiting: None,
             security: security::Settings::default(),
@@ -163,6 +165,14 @@ impl ClientBuilder {
     #[must_use]
     pub fn share_reads(mut self, share: bool) -> Self {
         self.share_reads = share;
+        self
+    }
+
+    /// Sets whether to compress batches of 4 KiB or more with zstd, if that at least halves them.
+    /// Default: `true`. With `false`, the leader spends that processor time instead.
+    #[must_use]
+    pub fn pack_batches(mut self, pack: bool) -> Self {
+        self.pack_batches = pack;
         self
     }
 
@@ -272,6 +282,7 @@ impl ClientBuilder {
             connect_timeout: self.connect_timeout,
             zone: self.zone.clone(),
             share_reads: self.share_reads,
+            pack_batches: self.pack_batches,
             ..site.clone()
         }
     }
@@ -301,7 +312,8 @@ impl ClientBuilder {
         let security = self.security.open()?;
         endpoints.iter().try_for_each(|endpoint| security.check(endpoint))?;
         let configured = &endpoints[..self.endpoints.len()];
-        let grpc = GrpcTransport::for_cluster(self.connect_timeout, security, configured);
+        let grpc = GrpcTransport::for_cluster(self.connect_timeout, security, configured)
+            .pack_batches(self.pack_batches);
         if !self.remembered.is_empty() {
             grpc.remember(self.remembered_cluster.as_deref())?;
         }

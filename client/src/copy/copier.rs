@@ -4,15 +4,16 @@ use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use prost::Message;
-use quorate_proto::copy::v1::CopyResponse;
+use quorate_proto::{copy::v1::CopyResponse, v1::StoredBatch};
 use tokio::sync::mpsc;
 
 use super::{CopyRequest, MAX_REQUEST_BYTES, expiry, export::answer};
 use crate::{
     call::Call,
     client::Client,
-    errors::{Effect, Error, Result},
+    errors::{Effect, Error, ErrorKind, Result},
     retry::Safety,
+    stored::not_unpacked,
     transport::{Answers, Endpoint, Transport},
 };
 
@@ -25,6 +26,8 @@ const SILENCE: Duration = Duration::from_secs(5);
 
 /// Writes copies of the logs of one group, from [`Client::copier`]. Requests take effect in order. After an error,
 /// use a new one: some of the earlier requests may not have taken effect, and all may be repeated.
+///
+/// Packed batches are passed on, or unpacked for a node that has not reported that it accepts them.
 pub struct Copier {
     client: Client,
     stream: Option<Stream>,
@@ -35,20 +38,56 @@ pub struct Copier {
     log_index: u64,
     /// A table with a time to live that was sent. From then on, each stream begins with a check.
     expiring: Option<String>,
+    /// The node of the latest stream, if it accepted packed batches.
+    accepting: Option<Endpoint>,
 }
 
 struct Stream {
     to: Endpoint,
+    accepts_packed: bool,
     requests: mpsc::UnboundedSender<CopyRequest>,
     /// Only for `Sync`: it is never locked.
     answers: tokio::sync::Mutex<Answers<CopyResponse>>,
 }
 
 impl Stream {
-    fn send(&self, request: &CopyRequest) {
-        // If the stream has ended, the next answer says why.
-        let _ended = self.requests.send(request.clone());
+    /// Opens a stream with its `first` request, and returns the log index of the answer.
+    async fn open(
+        transport: &dyn Transport,
+        to: Endpoint,
+        first: CopyRequest,
+        timeout: Duration,
+    ) -> Result<(Self, u64)> {
+        let (requests, receiver) = mpsc::unbounded_channel();
+        requests.send(first).expect("the receiver is here");
+        let mut answers = transport.copy(&to, receiver, timeout).await?;
+        let CopyResponse { log_index, accepts_packed } =
+            answer(transport, &mut answers, &to, timeout, Effect::Unknown).await?;
+        Ok((Self { to, accepts_packed, requests, answers: answers.into() }, log_index))
     }
+
+    fn send(&self, request: &CopyRequest) -> Result<()> {
+        let request =
+            if self.accepts_packed { request.clone() } else { unpacked(request.clone())? };
+        // If the stream has ended, the next answer says why.
+        let _ended = self.requests.send(request);
+        Ok(())
+    }
+}
+
+/// The batches of a request that may be packed.
+fn batches(request: &CopyRequest) -> impl Iterator<Item = &StoredBatch> {
+    let mirrored = request.mirror.iter().flat_map(|mirror| &mirror.logs);
+    request.logs.iter().flat_map(|log| &log.batches).chain(mirrored.flat_map(|log| &log.batches))
+}
+
+fn unpacked(mut request: CopyRequest) -> Result<CopyRequest> {
+    let restored = request.logs.iter_mut().flat_map(|log| &mut log.batches);
+    let mirrored = request.mirror.iter_mut().flat_map(|mirror| &mut mirror.logs);
+    for batch in restored.chain(mirrored.flat_map(|log| &mut log.batches)) {
+        batch.unpack().map_err(|error| not_unpacked(batch.first_offset, &error))?;
+    }
+    Ok(request)
 }
 
 impl Client {
@@ -56,7 +95,15 @@ impl Client {
     #[must_use]
     pub fn copier(&self) -> Copier {
         let (client, pending) = (self.clone(), VecDeque::new());
-        Copier { client, stream: None, pending, route: None, log_index: 0, expiring: None }
+        Copier {
+            client,
+            stream: None,
+            pending,
+            route: None,
+            log_index: 0,
+            expiring: None,
+            accepting: None,
+        }
     }
 }
 
@@ -66,7 +113,8 @@ impl Copier {
     /// # Errors
     /// This request or an earlier one was refused, or the group had no leader for the client's timeout.
     pub async fn send(&mut self, request: CopyRequest) -> Result<()> {
-        let bytes = request.encoded_len();
+        let saved: usize = batches(&request).map(StoredBatch::saved_bytes).sum();
+        let bytes = request.encoded_len() + saved;
         let mirrored = request.mirror.iter().flat_map(|mirror| &mirror.logs).map(|log| &log.name);
         let Some(first) = request.logs.iter().map(|log| &log.name).chain(mirrored).next() else {
             return Err(Error::invalid("the request has no log"));
@@ -82,7 +130,9 @@ impl Copier {
             self.flush().await?;
             self.expiring = Some(table.clone());
         }
-        self.stream.iter().for_each(|stream| stream.send(&request));
+        if let Some(stream) = &self.stream {
+            stream.send(&request)?;
+        }
         self.pending.push_back((request, bytes));
         while self.stream.is_none()
             || self.pending.len() > WINDOW_REQUESTS
@@ -133,16 +183,24 @@ impl Copier {
             let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
                 let oldest = oldest.clone();
                 let expiring = self.expiring.clone();
+                let try_packed = self.accepting.as_ref() == Some(&to)
+                    && batches(&oldest).any(|batch| batch.packed.is_some());
                 async move {
                     if let Some(table) = &expiring {
                         expiry::check_support(&*transport, &to, table, timeout).await?;
                     }
-                    let (requests, receiver) = mpsc::unbounded_channel();
-                    requests.send(oldest).expect("the receiver is here");
-                    let mut answers = transport.copy(&to, receiver, timeout).await?;
-                    let first =
-                        answer(&*transport, &mut answers, &to, timeout, Effect::Unknown).await?;
-                    Ok((Stream { to, requests, answers: answers.into() }, first.log_index))
+                    if try_packed {
+                        match Stream::open(&*transport, to.clone(), oldest.clone(), timeout).await {
+                            // An older release may have replaced the node, and sees empty batches.
+                            Err(error)
+                                if matches!(
+                                    error.kind(),
+                                    ErrorKind::Invalid | ErrorKind::Corrupt
+                                ) => {}
+                            opened => return opened,
+                        }
+                    }
+                    Stream::open(&*transport, to, unpacked(oldest)?, timeout).await
                 }
             };
             let route = self.route.as_deref().expect("a request was sent");
@@ -150,7 +208,10 @@ impl Copier {
             let ((stream, log_index), _) = self.client.call(call, attempt).await?;
             self.log_index = self.log_index.max(log_index);
             self.pending.pop_front();
-            self.pending.iter().for_each(|(request, _)| stream.send(request));
+            self.accepting = stream.accepts_packed.then(|| stream.to.clone());
+            for (request, _) in &self.pending {
+                stream.send(request)?;
+            }
             self.stream = Some(stream);
             Ok(())
         })

@@ -34,7 +34,7 @@ use crate::{
     stored::ReadBatch,
 };
 
-/// The largest [`CopyRequest`], encoded. About 1 MiB is the fastest size.
+/// The largest [`CopyRequest`], encoded with plain batches. About 1 MiB is the fastest size.
 pub const MAX_REQUEST_BYTES: usize = MAX_BATCH_BYTES + 256 * 1024;
 
 /// The highest format level whose fields this release passes on in a copy.
@@ -50,7 +50,7 @@ fn route_to(group: u32) -> String {
 /// # Errors
 /// [`Corrupt`](crate::ErrorKind::Corrupt) if its checksum doesn't match.
 pub fn read_batch(batch: StoredBatch) -> Result<ReadBatch> {
-    ReadBatch::from_wire(batch, true)
+    ReadBatch::from_wire(batch, true)?.unpacked()
 }
 
 impl Client {

@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use quorate_proto::{
-    TIMEOUT_AFTER_ARRIVAL,
+    ACCEPTS_PACKED, TIMEOUT_AFTER_ARRIVAL,
     admin::v1::{self as admin, admin_service_client::AdminServiceClient},
     copy::v1::{self as copy, copy_service_client::CopyServiceClient},
     v1::{self as wire, log_service_client::LogServiceClient, read_answer::Result as Answered},
 };
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::{mpsc::UnboundedReceiver, watch};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Status, transport::Channel};
 
@@ -20,7 +20,9 @@ use super::{
     channel::AuthorizedChannel,
     connections::{Connections, Purpose, WATCH_CONNECTIONS},
     guard::Guard,
-    lane, receive,
+    lane,
+    packer::Packer,
+    receive,
 };
 use crate::{
     errors::{Effect, Error, ErrorKind, Result},
@@ -43,6 +45,7 @@ pub struct GrpcTransport {
     guard: Arc<Guard>,
     /// `None`: each read is a separate call.
     lanes: Option<lane::Lanes>,
+    packer: Packer,
 }
 
 impl GrpcTransport {
@@ -61,7 +64,7 @@ impl GrpcTransport {
     ) -> Self {
         let connections = Arc::new(Connections::new(connect_timeout, security));
         let guard = Arc::new(Guard::new(connections.clone(), configured));
-        Self { connections, guard, lanes: Some(lane::Lanes::default()) }
+        Self { connections, guard, lanes: Some(lane::Lanes::default()), packer: Packer::new(true) }
     }
 
     /// See [`ClientBuilder::remembered_endpoints`](crate::ClientBuilder::remembered_endpoints).
@@ -78,6 +81,12 @@ impl GrpcTransport {
     #[must_use]
     pub fn with_reads_alone(mut self) -> Self {
         self.lanes = None;
+        self
+    }
+
+    /// See [`ClientBuilder::pack_batches`](crate::ClientBuilder::pack_batches).
+    pub(crate) fn pack_batches(mut self, pack: bool) -> Self {
+        self.packer = Packer::new(pack);
         self
     }
 
@@ -139,6 +148,30 @@ impl GrpcTransport {
         let stub = || Ok(self.log_service(to)?.0);
         let since_progress = || self.since_progress(to);
         let answer = lanes.read((to, &shown), stub, read(), timeout, since_progress).await;
+        answer.map_err(|error| shown.check_refusal(error))
+    }
+
+    async fn send_append(
+        &self,
+        to: &Endpoint,
+        request: wire::AppendRequest,
+        timeout: Duration,
+    ) -> Result<wire::AppendResponse> {
+        let (mut stub, shown) = self.log_service(to)?;
+        let call = std::pin::pin!(stub.append(self.timed(to, request, timeout)));
+        let answer = self.within(to, timeout, true, call).await;
+        answer.map_err(|error| shown.check_refusal(error))
+    }
+
+    async fn send_append_multi(
+        &self,
+        to: &Endpoint,
+        request: wire::AppendMultiRequest,
+        timeout: Duration,
+    ) -> Result<wire::AppendMultiResponse> {
+        let (mut stub, shown) = self.log_service(to)?;
+        let call = std::pin::pin!(stub.append_multi(self.timed(to, request, timeout)));
+        let answer = self.within(to, timeout, true, call).await;
         answer.map_err(|error| shown.check_refusal(error))
     }
 
@@ -234,6 +267,24 @@ macro_rules! grpc_transport {
                 answer.map_err(|error| shown.check_refusal(error))
             })+
 
+            async fn append(
+                &self,
+                to: &Endpoint,
+                request: wire::AppendRequest,
+                timeout: Duration,
+            ) -> Result<wire::AppendResponse> {
+                self.packer.call(to, request, move |request| self.send_append(to, request, timeout)).await
+            }
+
+            async fn append_multi(
+                &self,
+                to: &Endpoint,
+                request: wire::AppendMultiRequest,
+                timeout: Duration,
+            ) -> Result<wire::AppendMultiResponse> {
+                self.packer.call(to, request, move |request| self.send_append_multi(to, request, timeout)).await
+            }
+
             async fn append_stream(
                 &self,
                 to: &Endpoint,
@@ -244,8 +295,14 @@ macro_rules! grpc_transport {
                 let (channel, permit) = self.connections.for_lasting_stream(to)?;
                 let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
-                let requests = UnboundedReceiverStream::new(requests);
-                let answers = self.within(to, timeout, true, stub.append_stream(requests)).await;
+                let (report, accepted) = watch::channel(None);
+                let requests = self.packer.stream(requests, accepted);
+                let call = async move {
+                    let response = stub.append_stream(requests).await?;
+                    report.send_replace(Some(response.metadata().contains_key(ACCEPTS_PACKED)));
+                    Ok::<_, Status>(response)
+                };
+                let answers = self.within(to, timeout, true, call).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, true, answers).inspect(move |_| {
                     let _kept = &permit;

@@ -10,6 +10,7 @@ mod endpoint;
 mod grpc;
 mod guard;
 mod lane;
+mod packer;
 mod receive;
 
 use std::time::Duration;
@@ -624,8 +625,6 @@ macro_rules! unary_rpcs {
             delete_rows(log_service, wire::DeleteRowsRequest) -> wire::DeleteRowsResponse, write: true;
             set_attributes(log_service, wire::SetAttributesRequest) -> wire::SetAttributesResponse, write: true;
             end_producer(log_service, wire::EndProducerRequest) -> wire::EndProducerResponse, write: true;
-            append(log_service, wire::AppendRequest) -> wire::AppendResponse, write: true;
-            append_multi(log_service, wire::AppendMultiRequest) -> wire::AppendMultiResponse, write: true;
             claim(log_service, wire::ClaimRequest) -> wire::ClaimResponse, write: true;
             acknowledge(log_service, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, write: true;
             describe_cursors(log_service, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, write: false;

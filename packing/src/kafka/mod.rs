@@ -20,12 +20,8 @@ pub use self::{
     records::{MAX_HEADERS, Records},
 };
 use crate::{
-    MAX_PLAIN_BYTES, Packed, Packing, Record, UnpackError,
-    error::require,
-    input::to_zigzag,
-    pool::Pool,
-    record::put_varint,
-    zstd,
+    MAX_PLAIN_BYTES, Packed, Packing, Record, UnpackError, error::require, input::to_zigzag,
+    pool::Pool, record::put_varint, zstd,
 };
 
 /// Which batches to accept.

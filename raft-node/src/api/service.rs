@@ -90,7 +90,11 @@ impl LogService for Logs {
         let (context, backlog) = (self.context.clone(), backlog(&request));
         let credentials = Credentials::of(&request);
         let requests = request.into_inner();
-        Ok(Response::new(append_stream::serve(context, credentials, requests, backlog)))
+        let mut response =
+            Response::new(append_stream::serve(context, credentials, requests, backlog));
+        let yes = tonic::metadata::AsciiMetadataValue::from_static("true");
+        response.metadata_mut().insert(quorate_proto::ACCEPTS_PACKED, yes);
+        Ok(response)
     }
 
     async fn describe_cursors(

@@ -7,8 +7,14 @@ use quorate_client::{
     ErrorKind, LogInfo,
     copy::{Fork, LogProbe, Open, ProbedLog},
 };
+use quorate_proto::v1::StoredBatch;
 
 use crate::{Result, site::Site};
+
+/// Compares two plain batches, except for their sent sizes: a copy that an older release has handled lacks them.
+pub(crate) fn is_same_batch(one: &StoredBatch, other: &StoredBatch) -> bool {
+    *one == StoredBatch { sent_bytes: one.sent_bytes, ..other.clone() }
+}
 
 pub(crate) type Logs = BTreeMap<String, LogInfo>;
 
@@ -130,7 +136,7 @@ impl Comparison<'_> {
             for (search, (old, new)) in searches.iter_mut().zip(at_old.into_iter().zip(at_new)) {
                 let equal_to = match old.batch.zip(new.batch) {
                     Some((old, new)) => {
-                        (old == new).then_some(old.first_offset + u64::from(old.count))
+                        is_same_batch(&old, &new).then_some(old.first_offset + u64::from(old.count))
                     }
                     None => (is_first && !is_suspect(&forks[search.fork]))
                         .then_some(search.undecided.end),

@@ -16,6 +16,7 @@ use quorate_proto::{
     copy::v1::{Refill, Rows},
     lineage::Line,
     route::Layout,
+    v1::StoredBatch,
 };
 
 /// A group of the target, and the updates of one request to it.
@@ -109,8 +110,13 @@ fn info(update: &LogUpdate) -> Option<&LogInfo> {
     update.state.as_ref()?.info.as_ref()
 }
 
-fn item_bytes<T: Message>(row_or_batch: &T) -> usize {
-    row_or_batch.encoded_len() + FRAMING_BYTES
+fn item_bytes<T: Message>(item: &T) -> usize {
+    item.encoded_len() + FRAMING_BYTES
+}
+
+/// A packed batch counts with its plain size, as it does for the target's limits.
+fn batch_bytes(batch: &StoredBatch) -> usize {
+    item_bytes(batch) + batch.saved_bytes()
 }
 
 fn cursor_bytes(cursor: &CursorState) -> usize {
@@ -123,7 +129,8 @@ fn bytes(updates: &[LogUpdate]) -> usize {
         let rows = update.rows.as_ref().map_or(0, |rows| rows.rows.len());
         let earlier = update.refill.as_ref().map_or(0, |refill| refill.earlier.len());
         let items = 1 + earlier + rows + update.batches.len() + update.cursors.len() + spans / 4;
-        (update.encoded_len() + items * FRAMING_BYTES).max(LOG_BYTES)
+        let saved: usize = update.batches.iter().map(StoredBatch::saved_bytes).sum();
+        (update.encoded_len() + saved + items * FRAMING_BYTES).max(LOG_BYTES)
     };
     updates.iter().map(of).sum()
 }
@@ -196,7 +203,8 @@ impl Packer {
             self.held_bytes += change.cursors.iter().map(cursor_bytes).sum::<usize>();
             if change.rows.is_some() || !change.batches.is_empty() {
                 let rows = change.rows.iter().flat_map(|rows| &rows.rows).map(item_bytes);
-                self.held_bytes += rows.chain(change.batches.iter().map(item_bytes)).sum::<usize>();
+                self.held_bytes +=
+                    rows.chain(change.batches.iter().map(batch_bytes)).sum::<usize>();
                 self.with_records.insert(change.name.clone());
             }
             // An update without a state is a deletion. A recreation adds the state, and then replaces the old log.
@@ -216,7 +224,7 @@ impl Packer {
             if let Some(Refill { rows_from, earlier, kept }) = change.refill {
                 self.held_bytes += earlier
                     .iter()
-                    .map(item_bytes)
+                    .map(batch_bytes)
                     .chain(kept.iter().map(item_bytes))
                     .sum::<usize>();
                 self.with_records.insert(update.name.clone());
@@ -318,11 +326,11 @@ impl Requests {
             pieces
                 .push(LogUpdate { rows: Some(Rows { rows, ..Rows::default() }), ..piece(update) });
         }
-        for batches in runs(std::mem::take(&mut update.batches), item_bytes, self.limit) {
+        for batches in runs(std::mem::take(&mut update.batches), batch_bytes, self.limit) {
             pieces.push(LogUpdate { batches, ..piece(update) });
         }
         let Refill { rows_from, earlier, kept } = update.refill.take().unwrap_or_default();
-        for earlier in runs(earlier, item_bytes, self.limit) {
+        for earlier in runs(earlier, batch_bytes, self.limit) {
             let refill = Some(Refill { earlier, ..Refill::default() });
             pieces.push(LogUpdate { refill, ..piece(update) });
         }

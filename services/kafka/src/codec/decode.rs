@@ -102,9 +102,16 @@ impl From<UnpackError> for Refusal {
     fn from(error: UnpackError) -> Self {
         let (code, advice) = match error {
             UnpackError::Checksum => (ResponseError::CorruptMessage, ""),
-            UnpackError::TooLarge { .. } => (ResponseError::MessageTooLarge, "; send smaller batches"),
-            UnpackError::UnknownCodec => (ResponseError::UnsupportedCompressionType, "; use gzip, snappy, lz4 or zstd"),
-            UnpackError::UnknownFormat(_) => (ResponseError::UnsupportedForMessageFormat, "; set the client to Kafka 0.11 or later"),
+            UnpackError::TooLarge { .. } => {
+                (ResponseError::MessageTooLarge, "; send smaller batches")
+            }
+            UnpackError::UnknownCodec => {
+                (ResponseError::UnsupportedCompressionType, "; use gzip, snappy, lz4 or zstd")
+            }
+            UnpackError::UnknownFormat(_) => (
+                ResponseError::UnsupportedForMessageFormat,
+                "; set the client to Kafka 0.11 or later",
+            ),
             _ => (ResponseError::InvalidRecord, ""),
         };
         Self::new(code, format!("{error}{advice}"))

@@ -19,7 +19,7 @@ pub(crate) use quorate_packing::kafka::Header;
 
 pub(crate) use self::{
     decode::{Rules, decode},
-    verbatim::{has_zstd, write_verbatim},
     stored::stored_records,
+    verbatim::{has_zstd, write_verbatim},
     writer::BatchWriter,
 };

@@ -12,7 +12,10 @@ use proptest::{
 };
 use prost::Message;
 use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_RECORD_BYTES};
-use quorate_packing::kafka::{CHECKSUM_AT, CHECKSUM_FROM, CONTROL, HEADER_BYTES, LENGTH_FROM, LOG_APPEND_TIME, SNAPPY_FRAMED, TRANSACTIONAL};
+use quorate_packing::kafka::{
+    CHECKSUM_AT, CHECKSUM_FROM, CONTROL, HEADER_BYTES, LENGTH_FROM, LOG_APPEND_TIME, SNAPPY_FRAMED,
+    TRANSACTIONAL,
+};
 use quorate_proto::v1 as wire;
 
 use super::{stored::StoredRecord, *};

@@ -2,7 +2,10 @@
 
 use bytes::BufMut;
 use prost::encoding::encoded_len_varint;
-use quorate_packing::{input::to_zigzag, kafka::{HEADER_BYTES, Header, LOG_APPEND_TIME}};
+use quorate_packing::{
+    input::to_zigzag,
+    kafka::{HEADER_BYTES, Header, LOG_APPEND_TIME},
+};
 
 use super::stored::StoredRecord;
 

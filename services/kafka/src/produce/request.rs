@@ -122,7 +122,7 @@ impl Intake {
         batch: Bytes,
         deadline: Instant,
     ) -> Result<Prepared, Refusal> {
-        let header = match (Header::of(&batch), &found) {
+        let header = match (Header::of(&batch).map_err(Refusal::from), &found) {
             (Ok(header), _) => header,
             (Err(_), Err(refusal)) => return Err(refusal.clone()),
             (Err(refusal), Ok(_)) => return Err(refusal),

@@ -6,6 +6,7 @@ use quorate_client::{
     Backoff, ErrorKind,
     copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open},
 };
+use quorate_proto::v1::Packing;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BACKOFF, Copied, Growth, LaneProgress, Run, Writer, back_off, omissions::Omissions};
@@ -132,8 +133,17 @@ impl Lane<'_> {
         self.run.describe_tables(&mut known, &logs).await?;
         let follows_forks = self.run.past.follows_forks;
         let history = self.run.past.point(group).await;
-        let open =
-            Open { group, patterns, link, link_term, follows_forks, history, ..Open::default() };
+        let packings = vec![Packing::Zstd.into(), Packing::Kafka.into()];
+        let open = Open {
+            group,
+            patterns,
+            link,
+            link_term,
+            follows_forks,
+            history,
+            packings,
+            ..Open::default()
+        };
         Ok(source.client.export(open, known).await?)
     }
 

@@ -17,7 +17,7 @@ use quorate_proto::v1::{Record, RecordBatch, Row, StoredBatch};
 use super::{
     super::inventory::Inventory, Comparison, Difference, rows::Unmatched, state::common_until,
 };
-use crate::{Error, Result, site::Site};
+use crate::{Error, Result, agreement::is_same_batch, site::Site};
 
 /// The limit of `Open.patterns`.
 const LOGS_PER_EXPORT: usize = 64;
@@ -85,7 +85,7 @@ async fn records(
     let Range { start: mut next, end } = common(pair);
     while next < end {
         let offset = match source.batch(next).await?.zip(mirror.batch(next).await?) {
-            Some((one, other)) if one == other => {
+            Some((one, other)) if is_same_batch(&one, &other) => {
                 let after = one.first_offset + u64::from(one.count);
                 found.records += after - next;
                 found.bytes += one.batch.len() as u64;
