@@ -4,6 +4,7 @@
 //! The load is the same open loop for all systems: each append is sent when it is due, whether or not
 //! earlier ones were answered. The result therefore does not depend on how a client spaces its retries.
 
+mod command;
 mod etcd;
 mod nats;
 mod quorate;
@@ -28,17 +29,18 @@ use super::{
     data::Data,
     local_cluster::{load_average, node_program},
     profiles::Profiles,
+    security::tls_settings,
     spread::Spread,
     systems::{self, Program, Running, quorate::Shape},
 };
 use crate::args::{FailoverArgs, Killed};
 
-/// Load before each kill, while all nodes run.
-const STEADY: Duration = Duration::from_secs(2);
 /// Without acknowledgements for this long, the failover has failed.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The interruption is over when there were acknowledgements for this long.
+/// A load is steady while no gap between acknowledgements is this long.
 const RECOVERED: Duration = Duration::from_millis(500);
+/// The answers of a killed leader have arrived after this time.
+const LAST_ANSWERS: Duration = Duration::from_millis(100);
 /// How often to check for progress.
 const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Size of each value.
@@ -74,6 +76,8 @@ trait Target: Send + Sync + 'static {
     fn send(&self, number: u64) -> BoxFuture<'static, bool>;
     /// The index of the leader. Fails until all nodes run and agree on it.
     fn leader(&self) -> BoxFuture<'_, Result<usize, Failure>>;
+    /// Called right after each kill.
+    fn leader_was_killed(&self) {}
 }
 
 /// The times of the acknowledgements.
@@ -110,6 +114,11 @@ async fn measure(args: &FailoverArgs, output: Output) -> Result<Failover, Failur
     if args.system != Killed::Quorate && !args.cluster.settings.is_empty() {
         return Err(Failure::usage("--set can only be used with --system quorate"));
     }
+    if args.system != Killed::Quorate && (args.groups > 1 || args.tls || args.sdk.is_some()) {
+        return Err(Failure::usage(
+            "--groups, --tls and --sdk can only be used with --system quorate",
+        ));
+    }
     let named = args.cluster.program.as_ref();
     let path = match args.system {
         Killed::Quorate => node_program(named)?,
@@ -123,9 +132,20 @@ async fn measure(args: &FailoverArgs, output: Output) -> Result<Failover, Failur
     match args.system {
         Killed::Quorate => {
             let program = program("Quorate");
-            let shape = Shape { settings: args.cluster.settings.clone(), ..Shape::groups(1) };
+            let mut settings = args.cluster.settings.clone();
+            let ca = args.tls.then(|| data.path().join("ca.pem"));
+            if args.tls {
+                settings.extend(tls_settings(data.path())?);
+            }
+            let shape = Shape { settings, ..Shape::groups(args.groups) };
             let (running, _) = systems::quorate::start(&program, &shape).await?;
-            let target = quorate::Quorate::open(&running.endpoints).await?;
+            let nodes =
+                quorate::Nodes::open(&running.endpoints, ca.as_deref(), args.groups).await?;
+            if let Some(sdk) = &args.sdk {
+                let target = Arc::new(command::AppendCommand::start(sdk, nodes, ca.as_deref())?);
+                return kill_again(args, &program, running, target, load_average, output).await;
+            }
+            let target = quorate::Quorate::open(nodes).await?;
             kill_again(args, &program, running, Arc::new(target), load_average, output).await
         }
         Killed::Etcd => {
@@ -225,18 +245,19 @@ async fn kill_again(
     let stream = Stream::start(target.clone(), args.rate);
     let (mut gaps_ms, mut leaders) = (Vec::new(), Vec::new());
     for kill in 1..=args.kills {
-        stream.steady(STEADY, running.name).await?;
+        stream.steady(args.steady, running.name).await?;
         let leader = program.ready(&running.nodes, || target.leader()).await?;
         stream.forget();
         let killed = running.nodes[leader].kill();
         killed.map_err(|e| Failure::refused(format!("kill -9: {e}")))?;
-        let dead = Instant::now();
+        target.leader_was_killed();
+        let dead = Instant::now() + LAST_ANSWERS;
         // An acknowledgement of the killed leader may still arrive, but later ones are from another.
         let end = dead + TIMEOUT;
         while stream.progress().0.is_none_or(|last| last < dead) && Instant::now() < end {
             tokio::time::sleep(CHECK_EVERY).await;
         }
-        stream.steady(2 * RECOVERED, running.name).await?;
+        stream.steady(args.steady / 2, running.name).await?;
         let gap = stream.progress().1;
         output.note(&format!("{kill:>4}: node {} killed, {}", leader + 1, units::duration(gap)));
         gaps_ms.push(gap.as_secs_f64() * 1e3);
@@ -246,9 +267,12 @@ async fn kill_again(
     }
     let (sent, acked) = stream.stop().await?;
     let spread = Spread::of(gaps_ms.iter().copied()).expect("there is at least one kill");
-    let settings = match args.cluster.settings.is_empty() {
+    let mut changed = args.cluster.settings.clone();
+    changed.extend((args.groups > 1).then(|| format!("groups={}", args.groups)));
+    changed.extend(args.tls.then(|| "TLS".to_owned()));
+    let settings = match changed.is_empty() {
         true => running.settings.to_owned(),
-        false => args.cluster.settings.join(" "),
+        false => changed.join(" "),
     };
     Ok(Failover {
         system: running.name.into(),
@@ -277,11 +301,19 @@ impl Failover {
         self.sent += other.sent;
     }
 
+    /// The gap that 95 % of the kills don't exceed.
+    fn p95_ms(&self) -> f64 {
+        let mut gaps = self.gaps_ms.clone();
+        gaps.sort_by(f64::total_cmp);
+        gaps[(gaps.len() * 95).div_ceil(100) - 1]
+    }
+
     fn text(&self) -> String {
         let columns = [
             ("system", Align::Left),
             ("kills", Align::Right),
             ("median", Align::Right),
+            ("p95", Align::Right),
             ("longest", Align::Right),
             ("failed", Align::Right),
             ("load average", Align::Right),
@@ -291,6 +323,7 @@ impl Failover {
             format!("{} {}", self.system, self.version).into(),
             self.gaps_ms.len().into(),
             format!("{:.0} ms", self.median_ms).into(),
+            format!("{:.0} ms", self.p95_ms()).into(),
             format!("{:.0} ms", self.longest_ms).into(),
             format!("{} of {}", units::grouped(self.failed), units::grouped(self.sent)).into(),
             format!("{:.1}", self.load_average).into(),

@@ -97,19 +97,24 @@ async fn with_principals(args: &LocalClusterArgs) -> Result<Side, Failure> {
     Ok(Side::new("principals", cluster, builder.token(load.secret()), LOG))
 }
 
-async fn with_tls(args: &LocalClusterArgs, dir: &Path) -> Result<Side, Failure> {
+/// Writes certificates and their `ca.pem` to `dir`, and returns the settings of nodes that use them.
+pub(crate) fn tls_settings(dir: &Path) -> Result<[String; 4], Failure> {
     let cluster_id = Uuid::new_v4();
     issue(cluster_id, dir).map_err(|why| {
         Failure::refused(format!("can't make certificates in {}: {why}", dir.display()))
     })?;
     let file = |name: &str| dir.join(name).display().to_string();
-    let mut args = args.clone();
-    args.settings.extend([
+    Ok([
         format!("cluster_id={cluster_id}"),
         format!("tls.ca={}", file("ca.pem")),
         format!("tls.certificate={}", file("node-{id}.pem")),
         format!("tls.key={}", file("node-{id}.key")),
-    ]);
+    ])
+}
+
+async fn with_tls(args: &LocalClusterArgs, dir: &Path) -> Result<Side, Failure> {
+    let mut args = args.clone();
+    args.settings.extend(tls_settings(dir)?);
     let cluster = Cluster::start(&args, "tls").await?;
     let secure = cluster.endpoints().iter().map(|url| url.replace("http://", "https://"));
     let client = Client::builder().endpoints(secure).ca_file(dir.join("ca.pem"));

@@ -69,6 +69,18 @@ pub struct FailoverArgs {
     /// Appends per second, sent at this rate even if earlier ones are unanswered
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = value_parser!(u32).range(1..=10_000))]
     pub rate: u32,
+    /// The number of groups; the leader of the log's group is killed
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=64))]
+    pub groups: u32,
+    /// Use TLS, for clients and between the nodes
+    #[arg(long)]
+    pub tls: bool,
+    /// Append with this quorate program, such as that of an earlier release
+    #[arg(long, value_name = "PATH")]
+    pub sdk: Option<PathBuf>,
+    /// Append for this long before each kill, and half as long before the restart
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = units::parse_duration)]
+    pub steady: Duration,
 }
 
 /// `quorate bench overload`.

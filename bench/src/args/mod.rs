@@ -211,7 +211,7 @@ pub enum BenchCommand {
     /// Start three nodes, kill the leader, and measure how long appends are interrupted
     #[command(after_help = "Examples:\n  \
         quorate bench failover\n  \
-        quorate bench failover --kills 10 --set raft.heartbeat_ms=20 --set raft.election_min_ms=60 --set raft.election_max_ms=110\n  \
+        quorate bench failover --kills 100 --steady 400ms --groups 16 --tls\n  \
         quorate bench failover --system etcd --program /usr/bin/etcd\n\n\
         Appends at a steady rate and kills the leader with kill -9. The result is the time \
         between the last acknowledgement before each kill and the first one after it.")]

@@ -1,40 +1,69 @@
 //! Quorate, with the SDK's producer.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, path::Path};
 
 use futures::{FutureExt, future::BoxFuture};
-use quorate_client::{Batch, Client, Endpoint, GrpcTransport, Producer, Transport};
+use quorate_client::{Batch, Client, Endpoint, Producer};
 use quorate_kit::exit::Failure;
-use quorate_proto::admin::v1::StatusRequest;
+use quorate_proto::route::group_of;
 use tokio::sync::oneshot;
 
 use super::{SIZE, Target};
 use crate::{local_cluster::REQUEST_TIMEOUT, payload::Payload};
 
-const LOG: &str = "failover";
+pub const LOG: &str = "failover";
+
+/// The cluster that has the log.
+pub struct Nodes {
+    pub client: Client,
+    pub endpoints: Vec<Endpoint>,
+    /// The log's group.
+    group: u32,
+}
+
+impl Nodes {
+    /// Creates the log. Uses TLS if there is a certificate authority.
+    pub async fn open(urls: &[String], ca: Option<&Path>, groups: u32) -> Result<Self, Failure> {
+        let scheme = if ca.is_some() { "https://" } else { "http://" };
+        let urls: Vec<String> = urls.iter().map(|url| url.replace("http://", scheme)).collect();
+        let mut builder = Client::builder().endpoints(urls.iter().cloned());
+        if let Some(ca) = ca {
+            builder = builder.ca_file(ca);
+        }
+        let client = builder.request_timeout(REQUEST_TIMEOUT).build()?;
+        client.create_log(LOG, true).await?;
+        let endpoints = urls.iter().map(|url| Endpoint::new(url)).collect::<Result<_, _>>()?;
+        Ok(Self { client, endpoints, group: group_of(LOG, groups) })
+    }
+
+    /// The index of the log's leader. Fails until the nodes agree on the leaders of all groups.
+    pub async fn leader(&self) -> Result<usize, Failure> {
+        let mut views: Vec<BTreeMap<u32, u64>> = Vec::new();
+        for endpoint in &self.endpoints {
+            let groups = self.client.admin(endpoint).status().await?.groups.into_iter();
+            views.push(groups.filter_map(|led| Some((led.group, led.leader?.node_id))).collect());
+        }
+        views.dedup();
+        match views[0].get(&self.group) {
+            Some(&leader) if leader > 0 && views.len() == 1 => Ok(leader as usize - 1),
+            _ => Err(Failure::refused("the nodes do not agree on a leader yet")),
+        }
+    }
+}
 
 pub struct Quorate {
-    endpoints: Vec<Endpoint>,
-    transport: Arc<GrpcTransport>,
+    nodes: Nodes,
     payload: Payload,
     /// To the task that has the producer, which may have to wait for space in its window.
     queue: tokio::sync::mpsc::UnboundedSender<(Batch, oneshot::Sender<bool>)>,
 }
 
 impl Quorate {
-    pub async fn open(endpoints: &[String]) -> Result<Self, Failure> {
-        let client = Client::builder().endpoints(endpoints.iter().cloned());
-        let client = client.request_timeout(REQUEST_TIMEOUT).build()?;
-        client.create_log(LOG, true).await?;
-        let producer = client.producer(LOG).open().await?;
+    pub async fn open(nodes: Nodes) -> Result<Self, Failure> {
+        let producer = nodes.client.producer(LOG).open().await?;
         let (queue, waiting) = tokio::sync::mpsc::unbounded_channel();
         tokio::spawn(produce(producer, waiting));
-        Ok(Self {
-            endpoints: endpoints.iter().map(|e| Endpoint::new(e)).collect::<Result<_, _>>()?,
-            transport: Arc::new(GrpcTransport::new(REQUEST_TIMEOUT)),
-            payload: Payload::new(SIZE),
-            queue,
-        })
+        Ok(Self { nodes, payload: Payload::new(SIZE), queue })
     }
 }
 
@@ -65,22 +94,6 @@ impl Target for Quorate {
     }
 
     fn leader(&self) -> BoxFuture<'_, Result<usize, Failure>> {
-        async move {
-            let mut leaders = Vec::new();
-            for endpoint in &self.endpoints {
-                let asked = StatusRequest::default();
-                let status = self.transport.status(endpoint, asked, REQUEST_TIMEOUT).await?;
-                let group = status.groups.first();
-                let leader = group.and_then(|g| g.leader.as_ref()).map_or(0, |l| l.node_id);
-                leaders.push(leader);
-            }
-            match leaders.first() {
-                Some(&first) if first > 0 && leaders.iter().all(|l| *l == first) => {
-                    Ok(first as usize - 1)
-                }
-                _ => Err(Failure::refused("the nodes do not agree on a leader yet")),
-            }
-        }
-        .boxed()
+        self.nodes.leader().boxed()
     }
 }

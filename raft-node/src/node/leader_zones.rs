@@ -1,8 +1,8 @@
 //! Moves leaderships into the zones that the cluster prefers (`quorate leaders prefer`).
 //!
 //! The preference is in the members list of group 0, so every node knows it. A leader hands over
-//! automatically when a voter in a better zone could lead. Elections ignore zones: after a failure,
-//! any voter may lead.
+//! automatically when a voter in a better zone could lead. After a failure any voter may lead,
+//! although `dead_leaders` lets the preferred ones stand first.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -19,9 +19,9 @@ use super::{
 };
 use crate::{member::NodeId, raft::suspicion::Gone, runtime};
 
-/// How long, and how often, a peer is called. One call is too few, because a dying process closes
-/// its sockets one after the other, and may still accept a connection.
-const CALL_FOR: Duration = Duration::from_millis(100);
+/// How many times a peer is called, and the pause in between. One call is too few, because a dying
+/// process closes its sockets one after the other, and may still accept a connection.
+const CALLS: u32 = 20;
 const CALL_EVERY: Duration = Duration::from_millis(5);
 
 /// The timeout of one call. A refusal takes one round trip, which may cross an ocean.
@@ -72,8 +72,7 @@ impl HangUp {
     /// process still runs, or if that remains unknown.
     pub async fn investigate(self, client: &PeerClient, address: String) -> Option<Gone> {
         let to = client.route(&PeerAddress { node_id: self.node, address });
-        let began = runtime::now();
-        while began.elapsed() < CALL_FOR {
+        for _ in 0..CALLS {
             let called = runtime::now();
             let answer = client.try_identify(&to, ANSWER_WITHIN).await;
             let gone = Gone { round_trip: called.elapsed() };
@@ -82,7 +81,7 @@ impl HangUp {
                     let tag = start.map_or(0, |start| start.tag());
                     return (tag != self.start).then_some(gone);
                 }
-                Ok(None) => return None,
+                Ok(None) | Err(TransportError::Timeout(_)) => return None,
                 Err(TransportError::ConnectionRefused(_)) => return Some(gone),
                 Err(_) if planted::is("reset_counts_as_gone") => return Some(gone),
                 Err(_) => runtime::sleep(CALL_EVERY).await,

@@ -6,6 +6,7 @@
 //! - `group` is one Raft group for the rest of the crate, and `members` changes its members.
 //! - `compaction` and `catching_up` decide when to take snapshots and to purge the log.
 //! - `space` and `early_purge` free disk space; `stall` answers callers while the disk hangs.
+//! - `suspicion` holds commands and decides pre-votes while a leader may be gone.
 //! - `tail_cache` keeps the newest batches in memory, and `log_matches_state` checks a start.
 //! - `touched` tells exports which logs have changed.
 //! - `replay` applies the whole log of a stopped node, without consensus.

@@ -6,6 +6,7 @@ mod busy_disks;
 mod cluster;
 mod disk;
 mod durable_quorum;
+mod ended_lease;
 mod hand_over;
 mod leader_restore;
 mod lost_suffix;

@@ -13,6 +13,7 @@ mod connections;
 mod copies;
 mod cursors;
 mod damage;
+mod dead_leader;
 mod different;
 mod drain;
 mod exactly_once;
