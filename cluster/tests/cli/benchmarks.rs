@@ -27,13 +27,23 @@ fn appends_continue_after_the_leader_is_killed() {
     let report = bench("failover --kills 1");
     let gaps = report["gaps_ms"].as_array().expect("a list");
     assert_eq!(gaps.len(), 1, "{report}");
-    // There is no election before the lease has expired (400 ms, less the time since the last heartbeat).
-    // If the machine pauses at the wrong moment, the client may not notice that, or the killed node may
-    // win the next election; hardly both.
+    // If the machine pauses at the wrong moment, the killed node may win a later election.
     let leaders = &report["leaders"][0];
     let another = leaders[0] != leaders[1];
     assert!(another || gaps[0].as_f64() > Some(300.0), "no leader was killed: {report}");
     assert!(report["sent"].as_u64() > Some(5), "{report}");
+}
+
+#[test]
+fn a_failover_is_measured_with_tls_and_groups_and_another_program() {
+    let sdk = env!("CARGO_BIN_EXE_quorate");
+    let report = bench(&format!("failover --kills 1 --steady 200ms --groups 2 --tls --sdk {sdk}"));
+    assert!(report["gaps_ms"][0].as_f64() > Some(0.0), "{report}");
+    assert!(report["failed"].as_u64() < report["sent"].as_u64(), "{report}");
+    assert!(
+        report["settings"].as_str().is_some_and(|all| all.ends_with("groups=2 TLS")),
+        "{report}"
+    );
 }
 
 #[test]
