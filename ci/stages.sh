@@ -215,7 +215,13 @@ stage_sdk_faults() {
   with_programs client/conformance/check.sh --faults
 }
 
-stage_kafka_clients() { with_programs services/kafka/clients/check.sh; }
+stage_kafka_clients() {
+  with_programs services/kafka/clients/check.sh
+  local accepted=$TARGET_DIR/accepted-batches
+  QUORATE_FUZZ_CASES=200000 QUORATE_FUZZ_ACCEPTED=$accepted run_tests --test all -- mutations::
+  services/kafka/clients/check.sh --decode "$accepted"
+  rm "$accepted"
+}
 
 stage_kafka_faults() { with_programs jepsen/kafka.sh; }
 

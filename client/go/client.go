@@ -25,6 +25,8 @@ type Options struct {
 	// Zone is this program's zone, as named in the nodes' `zone` setting. [RouteNearest] prefers replicas
 	// there.
 	Zone string
+	// DisablePacking keeps the client from compressing large batches. The leader then spends that processor time.
+	DisablePacking bool
 
 	// CAFile is a PEM file. The client trusts nodes with a certificate of the authorities in it. Addresses without
 	// http:// or https:// then mean https://.

@@ -35,6 +35,8 @@ type connections struct {
 	guard    *guard
 	timeout  time.Duration
 	dial     func(ctx context.Context, address string) (net.Conn, error)
+	// See [Options.DisablePacking].
+	disablePacking bool
 
 	mu     sync.Mutex
 	closed bool
@@ -58,10 +60,11 @@ func newConnections(security *security, options Options) *connections {
 		}
 	}
 	return &connections{
-		security: security,
-		timeout:  options.ConnectTimeout,
-		dial:     dial,
-		open:     map[endpoint]*connection{},
+		security:       security,
+		timeout:        options.ConnectTimeout,
+		dial:           dial,
+		disablePacking: options.DisablePacking,
+		open:           map[endpoint]*connection{},
 	}
 }
 
@@ -116,11 +119,12 @@ func (c *connections) to(to endpoint) (*connection, *Error) {
 		return known, nil
 	}
 	line := &line{TransportCredentials: c.security.credentials(to)}
+	packer := &packer{disabled: c.disablePacking}
 	observer := markObserver{c.guard, to}
 	channel, err := grpc.NewClient("passthrough:///"+to.hostPort,
 		grpc.WithTransportCredentials(line),
 		grpc.WithContextDialer(c.dial),
-		grpc.WithChainUnaryInterceptor(observer.unary, interceptAttempt),
+		grpc.WithChainUnaryInterceptor(packer.intercept, observer.unary, interceptAttempt),
 		grpc.WithStreamInterceptor(observer.stream),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),

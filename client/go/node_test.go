@@ -425,3 +425,29 @@ func TestRealNodesKnowTheirCallers(t *testing.T) {
 	_, err = getAccess(nobody)
 	expectFailure(t, err, quorate.ErrNotAuthenticated, quorate.EffectNone)
 }
+
+func TestRealNodesTakeAndReturnPackedBatches(t *testing.T) {
+	client := startDev(t).client()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := client.CreateLog(ctx, "l", quorate.CreateOptions{})
+	check(t, err)
+	// Larger than the encoder's window. The first append of each kind travels plain.
+	value := strings.Repeat(`{"paid":true}`, 60_000)
+	for range 2 {
+		_, err = client.Append(ctx, "l", records(value)...)
+		check(t, err)
+		_, err = client.AppendMulti(ctx, quorate.AppendPart{Log: "l", Records: records(value)})
+		check(t, err)
+	}
+	reader, err := client.Read(ctx, "l", quorate.ReadOptions{})
+	check(t, err)
+	var intact []bool
+	for record, err := range reader.All(ctx) {
+		check(t, err)
+		intact = append(intact, string(record.Value) == value)
+	}
+	if len(intact) != 4 || slices.Contains(intact, false) {
+		t.Errorf("intact: %v", intact)
+	}
+}

@@ -99,6 +99,13 @@ func (p *progress) pop() (readBatch, *Error) {
 
 func (p *progress) take(stored *pb.StoredBatch) (readBatch, *Error) {
 	first := stored.FirstOffset
+	if stored.Packed != nil {
+		plain, err := unpack(stored.Packed)
+		if err != nil {
+			return readBatch{}, newError(ErrCorrupt, "the batch at offset %d can't be unpacked: %v", first, err)
+		}
+		stored.Batch, stored.Packed = plain, nil
+	}
 	if checksum(stored.Batch) != stored.BatchCrc32C {
 		return readBatch{}, newError(ErrCorrupt,
 			"the batch at offset %d is damaged: its checksum does not match", first)

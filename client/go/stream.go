@@ -83,7 +83,8 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 	if failure != nil {
 		return shown.checkRefusal(fromStatus(failure, true, s.to))
 	}
-	if !c.spawn(func() { s.send(ctx, stream) }) {
+	packer := &packer{disabled: c.siteOf(s.to).connections.disablePacking}
+	if !c.spawn(func() { s.send(ctx, stream, packer) }) {
 		return closedError()
 	}
 	for {
@@ -98,6 +99,7 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 		event := streamEvent{tag: answer.Tag}
 		switch result := answer.Result.(type) {
 		case *pb.AppendStreamResponse_Ok:
+			packer.observe(result.Ok)
 			event.appended = result.Ok
 		case *pb.AppendStreamResponse_Error:
 			event.refused = shown.checkRefusal(fromDetail(result.Error).at(s.to))
@@ -108,7 +110,7 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 	}
 }
 
-func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStreamClient) {
+func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStreamClient, packer *packer) {
 	for {
 		select {
 		case request, more := <-s.requests:
@@ -117,7 +119,7 @@ func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStre
 				_ = stream.CloseSend()
 				return
 			}
-			if stream.SendMsg(request) != nil {
+			if stream.SendMsg(packer.forStream(request)) != nil {
 				return
 			}
 		case <-ctx.Done():

@@ -99,6 +99,7 @@ func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Ta
 		Filter:      options.filter,
 		// 0 would mean the node's default.
 		HeaderIntervalMs: max(uint64(options.HeaderInterval/time.Millisecond), 1),
+		Packings:         acceptedPackings,
 	}}
 	for {
 		first, err := t.open(ctx, c)
@@ -280,5 +281,6 @@ func (t *Tailer) rest() streamRequest {
 		Incarnation:      optional(t.header.Incarnation),
 		HeaderIntervalMs: t.request.HeaderIntervalMs,
 		Filter:           t.request.Filter,
+		Packings:         acceptedPackings,
 	})
 }

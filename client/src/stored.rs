@@ -319,6 +319,30 @@ mod tests {
     }
 
     #[test]
+    fn packed_batches_are_checked_against_both_checksums() {
+        let kafka = quorate_packing::kafka::sample(&[&[b'a'; 5000][..]], 1);
+        let plain = kafka.unpack().unwrap();
+        for packed in [quorate_packing::pack(&plain).unwrap(), kafka] {
+            let read = |packed_damage: u32, plain_damage: u32| {
+                let packed = Packed { crc32c: packed.crc32c ^ packed_damage, ..packed.clone() };
+                let batch = wire::StoredBatch {
+                    packed: Some(packed.into()),
+                    batch_crc32c: crc32c::crc32c(&plain) ^ plain_damage,
+                    ..Default::default()
+                };
+                ReadBatch::from_wire(batch, true)
+            };
+            let intact = read(0, 0).unwrap();
+            assert_eq!(intact.kafka_batches().is_some(), packed.packing == Packing::Kafka);
+            assert_eq!(intact.plain_len(), plain.len());
+            assert_eq!(*intact.unpacked().unwrap().bytes(), plain);
+            assert_eq!(read(1, 0).unwrap_err().kind(), ErrorKind::Corrupt);
+            let error = read(0, 1).and_then(|batch| batch.unpacked()).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Corrupt);
+        }
+    }
+
+    #[test]
     fn damage_is_noticed() {
         let mut bad = stored(&["abc"], 0, 0, 0);
         bad.batch_crc32c ^= 1;

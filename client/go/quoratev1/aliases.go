@@ -4,6 +4,15 @@ package quoratev1
 
 import pb "quorate/internal/quoratev1"
 
+type Packing = pb.Packing
+
+const Packing_PACKING_UNSPECIFIED = pb.Packing_PACKING_UNSPECIFIED
+const Packing_PACKING_ZSTD = pb.Packing_PACKING_ZSTD
+const Packing_PACKING_KAFKA = pb.Packing_PACKING_KAFKA
+
+var Packing_name = pb.Packing_name
+var Packing_value = pb.Packing_value
+
 type Ack = pb.Ack
 
 const Ack_ACK_UNSPECIFIED = pb.Ack_ACK_UNSPECIFIED
@@ -157,6 +166,7 @@ type Producer = pb.Producer
 type RecordSequence = pb.RecordSequence
 type AppendConditions = pb.AppendConditions
 type KeyCondition = pb.KeyCondition
+type Packed = pb.Packed
 type AppendPart = pb.AppendPart
 type AppendRequest = pb.AppendRequest
 type AppendResponse = pb.AppendResponse
@@ -240,6 +250,13 @@ type ReadAnswer_Error = pb.ReadAnswer_Error
 type ReadAnswer_CallRead = pb.ReadAnswer_CallRead
 type ReadAnswer_Rows = pb.ReadAnswer_Rows
 type TailRequest = pb.TailRequest
+type TailManyRequest = pb.TailManyRequest
+type TaggedTail = pb.TaggedTail
+type TailCredit = pb.TailCredit
+type TailManyResponse = pb.TailManyResponse
+type TailAnswer = pb.TailAnswer
+type TailAnswer_Ok = pb.TailAnswer_Ok
+type TailAnswer_Error = pb.TailAnswer_Error
 type ReadResponse = pb.ReadResponse
 type StoredBatch = pb.StoredBatch
 type Row = pb.Row
@@ -283,6 +300,7 @@ const LogService_DeleteCursor_FullMethodName = pb.LogService_DeleteCursor_FullMe
 const LogService_Read_FullMethodName = pb.LogService_Read_FullMethodName
 const LogService_ReadMany_FullMethodName = pb.LogService_ReadMany_FullMethodName
 const LogService_Tail_FullMethodName = pb.LogService_Tail_FullMethodName
+const LogService_TailMany_FullMethodName = pb.LogService_TailMany_FullMethodName
 const LogService_GetKeys_FullMethodName = pb.LogService_GetKeys_FullMethodName
 const LogService_ScanTable_FullMethodName = pb.LogService_ScanTable_FullMethodName
 const LogService_SetTableLimits_FullMethodName = pb.LogService_SetTableLimits_FullMethodName
@@ -296,6 +314,7 @@ type LogService_AppendStreamClient = pb.LogService_AppendStreamClient
 type LogService_ReadClient = pb.LogService_ReadClient
 type LogService_ReadManyClient = pb.LogService_ReadManyClient
 type LogService_TailClient = pb.LogService_TailClient
+type LogService_TailManyClient = pb.LogService_TailManyClient
 type LogService_ScanTableClient = pb.LogService_ScanTableClient
 type LogServiceServer = pb.LogServiceServer
 type UnimplementedLogServiceServer = pb.UnimplementedLogServiceServer
@@ -307,6 +326,7 @@ type LogService_AppendStreamServer = pb.LogService_AppendStreamServer
 type LogService_ReadServer = pb.LogService_ReadServer
 type LogService_ReadManyServer = pb.LogService_ReadManyServer
 type LogService_TailServer = pb.LogService_TailServer
+type LogService_TailManyServer = pb.LogService_TailManyServer
 type LogService_ScanTableServer = pb.LogService_ScanTableServer
 
 var LogService_ServiceDesc = pb.LogService_ServiceDesc

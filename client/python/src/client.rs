@@ -104,6 +104,7 @@ impl Client {
         route: Option<&str>,
         ack_level: &str,
         zone: &str,
+        pack_batches: bool,
     ) -> PyResult<Self> {
         let process = Process::current(py);
         let mut builder = site
@@ -112,6 +113,7 @@ impl Client {
             .request_timeout(timeout.0)
             .connect_timeout(connect_timeout.0)
             .zone(zone)
+            .pack_batches(pack_batches)
             .on_waiting(process.log.waiting());
         if let Some(name) = route {
             builder = builder.route(crate::arguments::route(name)?);

@@ -3,6 +3,8 @@
 
 mod archives;
 mod copier;
+#[cfg(test)]
+mod copier_tests;
 mod expiry;
 mod export;
 mod links;

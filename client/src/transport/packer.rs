@@ -156,3 +156,6 @@ fn replace_batch(part: &mut AppendPart, packed: wire::Packed) {
     part.batch = Bytes::new();
     part.packed = Some(packed);
 }
+
+#[cfg(test)]
+mod tests;

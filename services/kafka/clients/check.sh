@@ -13,6 +13,7 @@ usage() {
   cat <<TEXT
 Usage: services/kafka/clients/check.sh [--against quorate|apache] [CLIENT...]
        services/kafka/clients/check.sh --lint
+       services/kafka/clients/check.sh --decode FILE   (from packing/tests/mutations.rs)
 
 Without arguments, all clients run against both servers. They are installed into target/peers/kafka-clients.
 
@@ -100,10 +101,20 @@ install() {
   esac
 }
 
+# decode FILE: franz-go and Java must find the same records in these batches as nodes do.
+decode() {
+  { has_java && command -v go >/dev/null; } || { skipped kafka-decoders 'they need a JDK, Maven and Go'; return; }
+  build_java kafka Decode
+  build_go decode
+  "$TOOLS/decode" "$1"
+  java -cp "$TOOLS/kafka/*:$TOOLS/classes" Decode "$1"
+}
+
 servers=(apache quorate)
 case ${1:-} in
   -h | --help) usage; exit ;;
   --lint) lint; exit ;;
+  --decode) decode "${2:?a file}"; exit ;;
   --against) servers=("${2:?quorate or apache}"); shift 2 ;;
 esac
 (($#)) || set -- "${ALL[@]}"

@@ -202,3 +202,11 @@ fn logs_without_a_common_tag_travel_together_and_cursors_come_last() {
     assert_eq!(pack(1, 5), [vec![vec![true]; 5], vec![vec![false, false]]]);
     assert_eq!(pack(2, 4), [vec![vec![false]], vec![vec![false]]]);
 }
+
+#[test]
+fn a_packed_batch_counts_with_its_plain_size() {
+    let packed = quorate_proto::v1::Packed { plain_bytes: 1 << 20, ..Default::default() };
+    let batches = vec![StoredBatch { packed: Some(packed), ..Default::default() }; 5];
+    assert_eq!(runs(batches.clone(), batch_bytes, SIZES.request).len(), 5);
+    assert!(bytes(&[LogUpdate { batches, ..Default::default() }]) > SIZES.atomic);
+}

@@ -43,6 +43,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// How a batch is compressed.
+type Packing int32
+
+const (
+	Packing_PACKING_UNSPECIFIED Packing = 0
+	// One zstd frame of the serialized RecordBatch, without a dictionary. It is a single segment, or has a window that
+	// covers the batch and is at most 8 MiB.
+	Packing_PACKING_ZSTD Packing = 1
+	// One or more compressed Kafka record batches of format 2.
+	Packing_PACKING_KAFKA Packing = 2
+)
+
+// Enum value maps for Packing.
+var (
+	Packing_name = map[int32]string{
+		0: "PACKING_UNSPECIFIED",
+		1: "PACKING_ZSTD",
+		2: "PACKING_KAFKA",
+	}
+	Packing_value = map[string]int32{
+		"PACKING_UNSPECIFIED": 0,
+		"PACKING_ZSTD":        1,
+		"PACKING_KAFKA":       2,
+	}
+)
+
+func (x Packing) Enum() *Packing {
+	p := new(Packing)
+	*p = x
+	return p
+}
+
+func (x Packing) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Packing) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_log_proto_enumTypes[0].Descriptor()
+}
+
+func (Packing) Type() protoreflect.EnumType {
+	return &file_quorate_v1_log_proto_enumTypes[0]
+}
+
+func (x Packing) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Packing.Descriptor instead.
+func (Packing) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{0}
+}
+
 // When an append is acknowledged. Every acknowledged append is durable on a quorum. A stronger level that is
 // not reached before the deadline ends with DEADLINE and effect APPLIED, and the message names the nodes that
 // are missing: the append has the lower level then.
@@ -87,11 +140,11 @@ func (x Ack) String() string {
 }
 
 func (Ack) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[0].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[1].Descriptor()
 }
 
 func (Ack) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[0]
+	return &file_quorate_v1_log_proto_enumTypes[1]
 }
 
 func (x Ack) Number() protoreflect.EnumNumber {
@@ -100,7 +153,7 @@ func (x Ack) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Ack.Descriptor instead.
 func (Ack) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{0}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{1}
 }
 
 // What happens to an append when the log is full.
@@ -140,11 +193,11 @@ func (x OnFull) String() string {
 }
 
 func (OnFull) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[1].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[2].Descriptor()
 }
 
 func (OnFull) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[1]
+	return &file_quorate_v1_log_proto_enumTypes[2]
 }
 
 func (x OnFull) Number() protoreflect.EnumNumber {
@@ -153,7 +206,7 @@ func (x OnFull) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OnFull.Descriptor instead.
 func (OnFull) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{2}
 }
 
 // How a cursor's records are delivered to workers.
@@ -193,11 +246,11 @@ func (x CursorMode) String() string {
 }
 
 func (CursorMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[2].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[3].Descriptor()
 }
 
 func (CursorMode) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[2]
+	return &file_quorate_v1_log_proto_enumTypes[3]
 }
 
 func (x CursorMode) Number() protoreflect.EnumNumber {
@@ -206,7 +259,7 @@ func (x CursorMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CursorMode.Descriptor instead.
 func (CursorMode) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{2}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{3}
 }
 
 // How fresh the answer to a read must be. Every replica can serve every level. At a mirror, levels and ages refer to the
@@ -253,11 +306,11 @@ func (x Level) String() string {
 }
 
 func (Level) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[3].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[4].Descriptor()
 }
 
 func (Level) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[3]
+	return &file_quorate_v1_log_proto_enumTypes[4]
 }
 
 func (x Level) Number() protoreflect.EnumNumber {
@@ -266,7 +319,7 @@ func (x Level) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Level.Descriptor instead.
 func (Level) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
 // What a replica does if it can't meet the requested consistency at once.
@@ -318,11 +371,11 @@ func (x OnUnmet) String() string {
 }
 
 func (OnUnmet) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[4].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[5].Descriptor()
 }
 
 func (OnUnmet) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[4]
+	return &file_quorate_v1_log_proto_enumTypes[5]
 }
 
 func (x OnUnmet) Number() protoreflect.EnumNumber {
@@ -331,7 +384,7 @@ func (x OnUnmet) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OnUnmet.Descriptor instead.
 func (OnUnmet) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 type Role int32
@@ -373,11 +426,11 @@ func (x Role) String() string {
 }
 
 func (Role) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[5].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[6].Descriptor()
 }
 
 func (Role) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[5]
+	return &file_quorate_v1_log_proto_enumTypes[6]
 }
 
 func (x Role) Number() protoreflect.EnumNumber {
@@ -386,7 +439,7 @@ func (x Role) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Role.Descriptor instead.
 func (Role) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 // How a replica established the freshness of an answer.
@@ -429,11 +482,11 @@ func (x ReadMethod) String() string {
 }
 
 func (ReadMethod) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[6].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[7].Descriptor()
 }
 
 func (ReadMethod) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[6]
+	return &file_quorate_v1_log_proto_enumTypes[7]
 }
 
 func (x ReadMethod) Number() protoreflect.EnumNumber {
@@ -442,7 +495,7 @@ func (x ReadMethod) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReadMethod.Descriptor instead.
 func (ReadMethod) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 // Why a read needs a separate call.
@@ -481,11 +534,11 @@ func (x CallRead) String() string {
 }
 
 func (CallRead) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[7].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[8].Descriptor()
 }
 
 func (CallRead) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[7]
+	return &file_quorate_v1_log_proto_enumTypes[8]
 }
 
 func (x CallRead) Number() protoreflect.EnumNumber {
@@ -494,7 +547,7 @@ func (x CallRead) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CallRead.Descriptor instead.
 func (CallRead) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 // What a partition of a topic does with old records: Kafka's `cleanup.policy`. With a policy that deletes, rows
@@ -538,11 +591,11 @@ func (x CleanupPolicy) String() string {
 }
 
 func (CleanupPolicy) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[8].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[9].Descriptor()
 }
 
 func (CleanupPolicy) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[8]
+	return &file_quorate_v1_log_proto_enumTypes[9]
 }
 
 func (x CleanupPolicy) Number() protoreflect.EnumNumber {
@@ -551,7 +604,7 @@ func (x CleanupPolicy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CleanupPolicy.Descriptor instead.
 func (CleanupPolicy) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 // What a failed call has done.
@@ -594,11 +647,11 @@ func (x Effect) String() string {
 }
 
 func (Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[9].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[10].Descriptor()
 }
 
 func (Effect) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[9]
+	return &file_quorate_v1_log_proto_enumTypes[10]
 }
 
 func (x Effect) Number() protoreflect.EnumNumber {
@@ -607,7 +660,7 @@ func (x Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Effect.Descriptor instead.
 func (Effect) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 // What went wrong. docs/reference/errors.md lists for each kind what to do, whether to retry, and the
@@ -799,11 +852,11 @@ func (x ErrorKind) String() string {
 }
 
 func (ErrorKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[10].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[11].Descriptor()
 }
 
 func (ErrorKind) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[10]
+	return &file_quorate_v1_log_proto_enumTypes[11]
 }
 
 func (x ErrorKind) Number() protoreflect.EnumNumber {
@@ -812,7 +865,7 @@ func (x ErrorKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ErrorKind.Descriptor instead.
 func (ErrorKind) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 type Record struct {
@@ -1298,24 +1351,100 @@ func (x *KeyCondition) GetOffset() uint64 {
 	return 0
 }
 
-// What to append to one log. Set either `batch` with `batch_crc32c`, or `records`.
+// A compressed RecordBatch. Limits, quotas and deduplication use the size and the checksum of the plain batch.
+type Packed struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Packing Packing                `protobuf:"varint,1,opt,name=packing,proto3,enum=quorate.v1.Packing" json:"packing,omitempty"`
+	Bytes   []byte                 `protobuf:"bytes,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The CRC32C (Castagnoli) of `bytes`.
+	Crc32C uint32 `protobuf:"fixed32,3,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
+	// The exact size of the serialized RecordBatch that `bytes` unpacks to.
+	PlainBytes    uint32 `protobuf:"varint,4,opt,name=plain_bytes,json=plainBytes,proto3" json:"plain_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Packed) Reset() {
+	*x = Packed{}
+	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Packed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Packed) ProtoMessage() {}
+
+func (x *Packed) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Packed.ProtoReflect.Descriptor instead.
+func (*Packed) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Packed) GetPacking() Packing {
+	if x != nil {
+		return x.Packing
+	}
+	return Packing_PACKING_UNSPECIFIED
+}
+
+func (x *Packed) GetBytes() []byte {
+	if x != nil {
+		return x.Bytes
+	}
+	return nil
+}
+
+func (x *Packed) GetCrc32C() uint32 {
+	if x != nil {
+		return x.Crc32C
+	}
+	return 0
+}
+
+func (x *Packed) GetPlainBytes() uint32 {
+	if x != nil {
+		return x.PlainBytes
+	}
+	return 0
+}
+
+// What to append to one log. Set one of `batch`, `packed` and `records`.
 type AppendPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
 	// A serialized RecordBatch with at least one record and without unknown fields.
 	Batch []byte `protobuf:"bytes,2,opt,name=batch,proto3" json:"batch,omitempty"`
-	// The CRC32C (Castagnoli) of `batch`. Required with `batch`.
+	// The CRC32C (Castagnoli) of the plain batch. Required with `batch`, and optional with `packed`.
 	BatchCrc32C *uint32 `protobuf:"fixed32,3,opt,name=batch_crc32c,json=batchCrc32c,proto3,oneof" json:"batch_crc32c,omitempty"`
 	// Plain records, for calls made by hand. The server serializes them.
-	Records       []*Record         `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty"`
-	Conditions    *AppendConditions `protobuf:"bytes,5,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	Records    []*Record         `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty"`
+	Conditions *AppendConditions `protobuf:"bytes,5,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	// Send this only on a connection that has answered with `accepts_packed`. Releases before 0.9.0 don't see it.
+	Packed *Packed `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
+	// The size of these records as a Kafka producer sent them, for Kafka's `retention.bytes`. Absent: the size of
+	// `packed.bytes` with PACKING_KAFKA, and otherwise that of the plain batch.
+	SentBytes     *uint32 `protobuf:"varint,7,opt,name=sent_bytes,json=sentBytes,proto3,oneof" json:"sent_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	mi := &file_quorate_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1327,7 +1456,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	mi := &file_quorate_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1340,7 +1469,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppendPart) GetLog() string {
@@ -1378,6 +1507,20 @@ func (x *AppendPart) GetConditions() *AppendConditions {
 	return nil
 }
 
+func (x *AppendPart) GetPacked() *Packed {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
+func (x *AppendPart) GetSentBytes() uint32 {
+	if x != nil && x.SentBytes != nil {
+		return *x.SentBytes
+	}
+	return 0
+}
+
 type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Part  *AppendPart            `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
@@ -1393,7 +1536,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[8]
+	mi := &file_quorate_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1548,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[8]
+	mi := &file_quorate_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1561,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AppendRequest) GetPart() *AppendPart {
@@ -1457,14 +1600,17 @@ type AppendResponse struct {
 	Position []byte `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
 	Stamp    *Stamp `protobuf:"bytes,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// With AppendRequest.receipt: the ids of the voters that had the records on disk when this answer was sent.
-	DurableOn     []uint64 `protobuf:"varint,4,rep,packed,name=durable_on,json=durableOn,proto3" json:"durable_on,omitempty"`
+	DurableOn []uint64 `protobuf:"varint,4,rep,packed,name=durable_on,json=durableOn,proto3" json:"durable_on,omitempty"`
+	// This node understands AppendPart.packed. AppendStream also reports that at once, with the response header
+	// `quorate-accepts-packed`.
+	AcceptsPacked bool `protobuf:"varint,5,opt,name=accepts_packed,json=acceptsPacked,proto3" json:"accepts_packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[9]
+	mi := &file_quorate_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1622,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[9]
+	mi := &file_quorate_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1635,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AppendResponse) GetPart() *AppendedPart {
@@ -1520,6 +1666,13 @@ func (x *AppendResponse) GetDurableOn() []uint64 {
 	return nil
 }
 
+func (x *AppendResponse) GetAcceptsPacked() bool {
+	if x != nil {
+		return x.AcceptsPacked
+	}
+	return false
+}
+
 type AppendedPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Offset of the batch's first record.
@@ -1538,7 +1691,7 @@ type AppendedPart struct {
 
 func (x *AppendedPart) Reset() {
 	*x = AppendedPart{}
-	mi := &file_quorate_v1_log_proto_msgTypes[10]
+	mi := &file_quorate_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1703,7 @@ func (x *AppendedPart) String() string {
 func (*AppendedPart) ProtoMessage() {}
 
 func (x *AppendedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[10]
+	mi := &file_quorate_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1716,7 @@ func (x *AppendedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendedPart.ProtoReflect.Descriptor instead.
 func (*AppendedPart) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AppendedPart) GetFirstOffset() uint64 {
@@ -1612,7 +1765,7 @@ type AppendStreamRequest struct {
 
 func (x *AppendStreamRequest) Reset() {
 	*x = AppendStreamRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[11]
+	mi := &file_quorate_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1777,7 @@ func (x *AppendStreamRequest) String() string {
 func (*AppendStreamRequest) ProtoMessage() {}
 
 func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[11]
+	mi := &file_quorate_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1790,7 @@ func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamRequest.ProtoReflect.Descriptor instead.
 func (*AppendStreamRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AppendStreamRequest) GetTag() uint64 {
@@ -1669,7 +1822,7 @@ type AppendStreamResponse struct {
 
 func (x *AppendStreamResponse) Reset() {
 	*x = AppendStreamResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[12]
+	mi := &file_quorate_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +1834,7 @@ func (x *AppendStreamResponse) String() string {
 func (*AppendStreamResponse) ProtoMessage() {}
 
 func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[12]
+	mi := &file_quorate_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +1847,7 @@ func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
 func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AppendStreamResponse) GetTag() uint64 {
@@ -1765,7 +1918,7 @@ type AppendMultiRequest struct {
 
 func (x *AppendMultiRequest) Reset() {
 	*x = AppendMultiRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[13]
+	mi := &file_quorate_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1930,7 @@ func (x *AppendMultiRequest) String() string {
 func (*AppendMultiRequest) ProtoMessage() {}
 
 func (x *AppendMultiRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[13]
+	mi := &file_quorate_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1943,7 @@ func (x *AppendMultiRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendMultiRequest.ProtoReflect.Descriptor instead.
 func (*AppendMultiRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AppendMultiRequest) GetParts() []*AppendPart {
@@ -1829,14 +1982,16 @@ type AppendMultiResponse struct {
 	Position []byte `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
 	Stamp    *Stamp `protobuf:"bytes,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// As in AppendResponse.
-	DurableOn     []uint64 `protobuf:"varint,4,rep,packed,name=durable_on,json=durableOn,proto3" json:"durable_on,omitempty"`
+	DurableOn []uint64 `protobuf:"varint,4,rep,packed,name=durable_on,json=durableOn,proto3" json:"durable_on,omitempty"`
+	// As in AppendResponse.
+	AcceptsPacked bool `protobuf:"varint,5,opt,name=accepts_packed,json=acceptsPacked,proto3" json:"accepts_packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendMultiResponse) Reset() {
 	*x = AppendMultiResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[14]
+	mi := &file_quorate_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +2003,7 @@ func (x *AppendMultiResponse) String() string {
 func (*AppendMultiResponse) ProtoMessage() {}
 
 func (x *AppendMultiResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[14]
+	mi := &file_quorate_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +2016,7 @@ func (x *AppendMultiResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendMultiResponse.ProtoReflect.Descriptor instead.
 func (*AppendMultiResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AppendMultiResponse) GetParts() []*AppendedPart {
@@ -1892,6 +2047,13 @@ func (x *AppendMultiResponse) GetDurableOn() []uint64 {
 	return nil
 }
 
+func (x *AppendMultiResponse) GetAcceptsPacked() bool {
+	if x != nil {
+		return x.AcceptsPacked
+	}
+	return false
+}
+
 // The position of a decision in its group's history. Every answer that was decided by the replicated state machine has
 // one, refusals included. Within a group, a higher log index means a later decision.
 type Stamp struct {
@@ -1908,7 +2070,7 @@ type Stamp struct {
 
 func (x *Stamp) Reset() {
 	*x = Stamp{}
-	mi := &file_quorate_v1_log_proto_msgTypes[15]
+	mi := &file_quorate_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +2082,7 @@ func (x *Stamp) String() string {
 func (*Stamp) ProtoMessage() {}
 
 func (x *Stamp) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[15]
+	mi := &file_quorate_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +2095,7 @@ func (x *Stamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stamp.ProtoReflect.Descriptor instead.
 func (*Stamp) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Stamp) GetGroup() uint32 {
@@ -1987,7 +2149,7 @@ type LogInfo struct {
 	CreatedMs   uint64  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// Timestamp of the newest record. 0 if nothing was ever appended.
 	LastTimestampMs uint64 `protobuf:"varint,8,opt,name=last_timestamp_ms,json=lastTimestampMs,proto3" json:"last_timestamp_ms,omitempty"`
-	// Size of the stored batches, without those that were trimmed.
+	// Plain size of the stored batches, without those that were trimmed.
 	StoredBytes uint64 `protobuf:"varint,9,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
 	// Number of producers that the log remembers.
 	Producers uint64 `protobuf:"varint,10,opt,name=producers,proto3" json:"producers,omitempty"`
@@ -2012,14 +2174,17 @@ type LogInfo struct {
 	Attributes *Attributes `protobuf:"bytes,19,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	// The incarnations that this one continues, oldest first; at most the last 32. A forced promotion, keeping a link's
 	// copies, and a restore each add one, from format level 14 on.
-	Lineage       []*Ancestor `protobuf:"bytes,20,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	Lineage []*Ancestor `protobuf:"bytes,20,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	// Present in a topic's partition that has got compressed batches from Kafka's producers: the size of the stored
+	// batches as they were sent. Retention and holds then limit this size instead of `stored_bytes`.
+	SentBytes     *uint64 `protobuf:"varint,21,opt,name=sent_bytes,json=sentBytes,proto3,oneof" json:"sent_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[16]
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2196,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[16]
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2209,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LogInfo) GetName() string {
@@ -2187,6 +2352,13 @@ func (x *LogInfo) GetLineage() []*Ancestor {
 	return nil
 }
 
+func (x *LogInfo) GetSentBytes() uint64 {
+	if x != nil && x.SentBytes != nil {
+		return *x.SentBytes
+	}
+	return 0
+}
+
 // An earlier incarnation of a log.
 type Ancestor struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -2201,7 +2373,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2385,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2398,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Ancestor) GetIncarnation() uint64 {
@@ -2264,7 +2436,7 @@ type Attributes struct {
 
 func (x *Attributes) Reset() {
 	*x = Attributes{}
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2448,7 @@ func (x *Attributes) String() string {
 func (*Attributes) ProtoMessage() {}
 
 func (x *Attributes) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2461,7 @@ func (x *Attributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attributes.ProtoReflect.Descriptor instead.
 func (*Attributes) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Attributes) GetEntries() []*Attribute {
@@ -2316,7 +2488,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2500,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2513,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Attribute) GetName() string {
@@ -2365,7 +2537,8 @@ type Retention struct {
 	// Older records expire, with a delay of at most 1 % of this time plus 10 s. The age is measured by a clock that
 	// the replicas share. A leader whose own clock is wrong adds at most ten minutes to it.
 	MaxAgeMs *uint64 `protobuf:"varint,1,opt,name=max_age_ms,json=maxAgeMs,proto3,oneof" json:"max_age_ms,omitempty"`
-	// Size of the stored batches. The newest batch stays, whatever its size.
+	// Limits LogInfo.sent_bytes if that is present, and otherwise LogInfo.stored_bytes.
+	// The newest batch stays, whatever its size.
 	MaxBytes *uint64 `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
 	// Number of records. The newest batch stays, whatever its size.
 	MaxRecords *uint64 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3,oneof" json:"max_records,omitempty"`
@@ -2382,7 +2555,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +2567,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +2580,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Retention) GetMaxAgeMs() uint64 {
@@ -2464,7 +2637,7 @@ type ReadLevel struct {
 
 func (x *ReadLevel) Reset() {
 	*x = ReadLevel{}
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2649,7 @@ func (x *ReadLevel) String() string {
 func (*ReadLevel) ProtoMessage() {}
 
 func (x *ReadLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2662,7 @@ func (x *ReadLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLevel.ProtoReflect.Descriptor instead.
 func (*ReadLevel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadLevel) GetLevel() Level {
@@ -2526,7 +2699,7 @@ type CreateLogRequest struct {
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2711,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2724,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -2610,7 +2783,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2795,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2808,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateLogResponse) GetLog() *LogInfo {
@@ -2676,7 +2849,7 @@ type DescribeLogRequest struct {
 
 func (x *DescribeLogRequest) Reset() {
 	*x = DescribeLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2861,7 @@ func (x *DescribeLogRequest) String() string {
 func (*DescribeLogRequest) ProtoMessage() {}
 
 func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2874,7 @@ func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DescribeLogRequest) GetName() string {
@@ -2728,7 +2901,7 @@ type DescribeLogResponse struct {
 
 func (x *DescribeLogResponse) Reset() {
 	*x = DescribeLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2740,7 +2913,7 @@ func (x *DescribeLogResponse) String() string {
 func (*DescribeLogResponse) ProtoMessage() {}
 
 func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2753,7 +2926,7 @@ func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DescribeLogResponse) GetLog() *LogInfo {
@@ -2791,7 +2964,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2803,7 +2976,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2816,7 +2989,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -2877,7 +3050,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +3062,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +3075,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListLogsResponse) GetLogs() []*LogInfo {
@@ -2946,7 +3119,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3131,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +3144,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TrimLogRequest) GetName() string {
@@ -3008,7 +3181,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3193,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3206,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TrimLogResponse) GetStartOffset() uint64 {
@@ -3068,7 +3241,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3253,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3266,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteLogRequest) GetName() string {
@@ -3121,7 +3294,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3133,7 +3306,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3146,7 +3319,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteLogResponse) GetPosition() []byte {
@@ -3177,7 +3350,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3362,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3375,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FenceRequest) GetLog() string {
@@ -3242,7 +3415,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3427,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3440,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FenceResponse) GetWriterEpoch() uint64 {
@@ -3318,7 +3491,7 @@ type EndProducerRequest struct {
 
 func (x *EndProducerRequest) Reset() {
 	*x = EndProducerRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3503,7 @@ func (x *EndProducerRequest) String() string {
 func (*EndProducerRequest) ProtoMessage() {}
 
 func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3516,7 @@ func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerRequest.ProtoReflect.Descriptor instead.
 func (*EndProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EndProducerRequest) GetLog() string {
@@ -3380,7 +3553,7 @@ type EndProducerResponse struct {
 
 func (x *EndProducerResponse) Reset() {
 	*x = EndProducerResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3565,7 @@ func (x *EndProducerResponse) String() string {
 func (*EndProducerResponse) ProtoMessage() {}
 
 func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3578,7 @@ func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerResponse.ProtoReflect.Descriptor instead.
 func (*EndProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EndProducerResponse) GetKnown() bool {
@@ -3443,7 +3616,7 @@ type SetReadLevelRequest struct {
 
 func (x *SetReadLevelRequest) Reset() {
 	*x = SetReadLevelRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3628,7 @@ func (x *SetReadLevelRequest) String() string {
 func (*SetReadLevelRequest) ProtoMessage() {}
 
 func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3641,7 @@ func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetReadLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetReadLevelRequest) GetName() string {
@@ -3504,7 +3677,7 @@ type SetReadLevelResponse struct {
 
 func (x *SetReadLevelResponse) Reset() {
 	*x = SetReadLevelResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3689,7 @@ func (x *SetReadLevelResponse) String() string {
 func (*SetReadLevelResponse) ProtoMessage() {}
 
 func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3702,7 @@ func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetReadLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetReadLevelResponse) GetLog() *LogInfo {
@@ -3569,7 +3742,7 @@ type SetAttributesRequest struct {
 
 func (x *SetAttributesRequest) Reset() {
 	*x = SetAttributesRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3581,7 +3754,7 @@ func (x *SetAttributesRequest) String() string {
 func (*SetAttributesRequest) ProtoMessage() {}
 
 func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3594,7 +3767,7 @@ func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesRequest.ProtoReflect.Descriptor instead.
 func (*SetAttributesRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetAttributesRequest) GetName() string {
@@ -3637,7 +3810,7 @@ type SetAttributesResponse struct {
 
 func (x *SetAttributesResponse) Reset() {
 	*x = SetAttributesResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3822,7 @@ func (x *SetAttributesResponse) String() string {
 func (*SetAttributesResponse) ProtoMessage() {}
 
 func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3835,7 @@ func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesResponse.ProtoReflect.Descriptor instead.
 func (*SetAttributesResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetAttributesResponse) GetLog() *LogInfo {
@@ -3701,7 +3874,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3886,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3899,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetRetentionRequest) GetName() string {
@@ -3772,7 +3945,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3957,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3970,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetRetentionResponse) GetLog() *LogInfo {
@@ -3843,7 +4016,7 @@ type CursorPlace struct {
 
 func (x *CursorPlace) Reset() {
 	*x = CursorPlace{}
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3855,7 +4028,7 @@ func (x *CursorPlace) String() string {
 func (*CursorPlace) ProtoMessage() {}
 
 func (x *CursorPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3868,7 +4041,7 @@ func (x *CursorPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorPlace.ProtoReflect.Descriptor instead.
 func (*CursorPlace) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CursorPlace) GetPlace() isCursorPlace_Place {
@@ -3940,7 +4113,7 @@ type NewCursor struct {
 
 func (x *NewCursor) Reset() {
 	*x = NewCursor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3952,7 +4125,7 @@ func (x *NewCursor) String() string {
 func (*NewCursor) ProtoMessage() {}
 
 func (x *NewCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3965,7 +4138,7 @@ func (x *NewCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewCursor.ProtoReflect.Descriptor instead.
 func (*NewCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NewCursor) GetMode() CursorMode {
@@ -4009,7 +4182,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4194,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4207,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClaimRequest) GetLog() string {
@@ -4128,7 +4301,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4313,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4326,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClaimResponse) GetClaim() uint64 {
@@ -4239,7 +4412,7 @@ type HandedSpan struct {
 
 func (x *HandedSpan) Reset() {
 	*x = HandedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4424,7 @@ func (x *HandedSpan) String() string {
 func (*HandedSpan) ProtoMessage() {}
 
 func (x *HandedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4437,7 @@ func (x *HandedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedSpan.ProtoReflect.Descriptor instead.
 func (*HandedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HandedSpan) GetFromOffset() uint64 {
@@ -4300,7 +4473,7 @@ type MissedSpan struct {
 
 func (x *MissedSpan) Reset() {
 	*x = MissedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4312,7 +4485,7 @@ func (x *MissedSpan) String() string {
 func (*MissedSpan) ProtoMessage() {}
 
 func (x *MissedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4325,7 +4498,7 @@ func (x *MissedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedSpan.ProtoReflect.Descriptor instead.
 func (*MissedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MissedSpan) GetFromOffset() uint64 {
@@ -4360,7 +4533,7 @@ type OffsetSpan struct {
 
 func (x *OffsetSpan) Reset() {
 	*x = OffsetSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4545,7 @@ func (x *OffsetSpan) String() string {
 func (*OffsetSpan) ProtoMessage() {}
 
 func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4558,7 @@ func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetSpan.ProtoReflect.Descriptor instead.
 func (*OffsetSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OffsetSpan) GetFromOffset() uint64 {
@@ -4436,7 +4609,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4448,7 +4621,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4461,7 +4634,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Acknowledgement) GetLog() string {
@@ -4557,7 +4730,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4569,7 +4742,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4582,7 +4755,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AcknowledgeRequest) GetAcknowledgement() *Acknowledgement {
@@ -4605,7 +4778,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4617,7 +4790,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4630,7 +4803,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AcknowledgeResponse) GetCursorOffset() uint64 {
@@ -4670,7 +4843,7 @@ type DescribeCursorsRequest struct {
 
 func (x *DescribeCursorsRequest) Reset() {
 	*x = DescribeCursorsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4682,7 +4855,7 @@ func (x *DescribeCursorsRequest) String() string {
 func (*DescribeCursorsRequest) ProtoMessage() {}
 
 func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +4868,7 @@ func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DescribeCursorsRequest) GetLog() string {
@@ -4746,7 +4919,7 @@ type DescribeCursorsResponse struct {
 
 func (x *DescribeCursorsResponse) Reset() {
 	*x = DescribeCursorsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +4931,7 @@ func (x *DescribeCursorsResponse) String() string {
 func (*DescribeCursorsResponse) ProtoMessage() {}
 
 func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +4944,7 @@ func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DescribeCursorsResponse) GetCursors() []*CursorInfo {
@@ -4826,7 +4999,7 @@ type CursorInfo struct {
 
 func (x *CursorInfo) Reset() {
 	*x = CursorInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4838,7 +5011,7 @@ func (x *CursorInfo) String() string {
 func (*CursorInfo) ProtoMessage() {}
 
 func (x *CursorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4851,7 +5024,7 @@ func (x *CursorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorInfo.ProtoReflect.Descriptor instead.
 func (*CursorInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CursorInfo) GetName() string {
@@ -4957,7 +5130,7 @@ type CursorCommit struct {
 
 func (x *CursorCommit) Reset() {
 	*x = CursorCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4969,7 +5142,7 @@ func (x *CursorCommit) String() string {
 func (*CursorCommit) ProtoMessage() {}
 
 func (x *CursorCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4982,7 +5155,7 @@ func (x *CursorCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorCommit.ProtoReflect.Descriptor instead.
 func (*CursorCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CursorCommit) GetOffset() uint64 {
@@ -5018,7 +5191,7 @@ type AssignPartitionRequest struct {
 
 func (x *AssignPartitionRequest) Reset() {
 	*x = AssignPartitionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5030,7 +5203,7 @@ func (x *AssignPartitionRequest) String() string {
 func (*AssignPartitionRequest) ProtoMessage() {}
 
 func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5043,7 +5216,7 @@ func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionRequest.ProtoReflect.Descriptor instead.
 func (*AssignPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AssignPartitionRequest) GetLog() string {
@@ -5100,7 +5273,7 @@ type AssignPartitionResponse struct {
 
 func (x *AssignPartitionResponse) Reset() {
 	*x = AssignPartitionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5112,7 +5285,7 @@ func (x *AssignPartitionResponse) String() string {
 func (*AssignPartitionResponse) ProtoMessage() {}
 
 func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5125,7 +5298,7 @@ func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionResponse.ProtoReflect.Descriptor instead.
 func (*AssignPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AssignPartitionResponse) GetAssigned() bool {
@@ -5156,7 +5329,7 @@ type CommitCursorRequest struct {
 
 func (x *CommitCursorRequest) Reset() {
 	*x = CommitCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5341,7 @@ func (x *CommitCursorRequest) String() string {
 func (*CommitCursorRequest) ProtoMessage() {}
 
 func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5354,7 @@ func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
 func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CommitCursorRequest) GetLog() string {
@@ -5230,7 +5403,7 @@ type CommitCursorResponse struct {
 
 func (x *CommitCursorResponse) Reset() {
 	*x = CommitCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5415,7 @@ func (x *CommitCursorResponse) String() string {
 func (*CommitCursorResponse) ProtoMessage() {}
 
 func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5428,7 @@ func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
 func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CommitCursorResponse) GetPosition() []byte {
@@ -5284,7 +5457,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5296,7 +5469,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5309,7 +5482,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -5347,7 +5520,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5359,7 +5532,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5372,7 +5545,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -5406,7 +5579,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5418,7 +5591,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5431,7 +5604,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -5488,7 +5661,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5500,7 +5673,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5513,7 +5686,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -5548,7 +5721,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5733,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5746,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -5610,7 +5783,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5622,7 +5795,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5635,7 +5808,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -5679,7 +5852,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5691,7 +5864,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5704,7 +5877,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -5754,7 +5927,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +5939,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +5952,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -5811,7 +5984,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5823,7 +5996,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5836,7 +6009,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -5920,7 +6093,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5932,7 +6105,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5945,7 +6118,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -6111,7 +6284,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6123,7 +6296,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6136,7 +6309,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -6228,14 +6401,16 @@ type ReadRequest struct {
 	MaxBytes    uint64       `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	Consistency *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Read the log only if this is its incarnation. Otherwise LOG_RECREATED.
-	Incarnation   *uint64 `protobuf:"varint,7,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	Incarnation *uint64 `protobuf:"varint,7,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// The packings that the caller can unpack. Other batches are sent plain. `max_bytes` counts plain bytes either way.
+	Packings      []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6247,7 +6422,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6260,7 +6435,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -6312,6 +6487,13 @@ func (x *ReadRequest) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *ReadRequest) GetPackings() []Packing {
+	if x != nil {
+		return x.Packings
+	}
+	return nil
+}
+
 type ReadManyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reads         []*TaggedRead          `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
@@ -6321,7 +6503,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6333,7 +6515,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6346,7 +6528,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -6371,7 +6553,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6383,7 +6565,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6396,7 +6578,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -6436,7 +6618,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6448,7 +6630,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6461,7 +6643,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -6488,7 +6670,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6500,7 +6682,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6513,7 +6695,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -6611,14 +6793,16 @@ type TailRequest struct {
 	Filter *KeyFilter `protobuf:"bytes,6,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Send no records. `filtered_to` in the responses is the log's end, so the caller learns when there is something to
 	// read. Trims don't end such a tail. Not together with `filter`. Releases before 0.8.0 ignore this.
-	OffsetsOnly   bool `protobuf:"varint,7,opt,name=offsets_only,json=offsetsOnly,proto3" json:"offsets_only,omitempty"`
+	OffsetsOnly bool `protobuf:"varint,7,opt,name=offsets_only,json=offsetsOnly,proto3" json:"offsets_only,omitempty"`
+	// As in ReadRequest.
+	Packings      []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6630,7 +6814,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6643,7 +6827,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -6695,6 +6879,329 @@ func (x *TailRequest) GetOffsetsOnly() bool {
 	return false
 }
 
+func (x *TailRequest) GetPackings() []Packing {
+	if x != nil {
+		return x.Packings
+	}
+	return nil
+}
+
+// The fields take effect in their order. Credits and closes for tails that have ended are ignored.
+type TailManyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1024. The streams of a connection carry at most 16384 tails; further ones get RESOURCE_EXHAUSTED.
+	Open    []*TaggedTail `protobuf:"bytes,1,rep,name=open,proto3" json:"open,omitempty"`
+	Credits []*TailCredit `protobuf:"bytes,2,rep,name=credits,proto3" json:"credits,omitempty"`
+	// The tags of tails to end. Answers that are already on their way still arrive.
+	Close         []uint64 `protobuf:"varint,3,rep,packed,name=close,proto3" json:"close,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailManyRequest) Reset() {
+	*x = TailManyRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailManyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailManyRequest) ProtoMessage() {}
+
+func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailManyRequest.ProtoReflect.Descriptor instead.
+func (*TailManyRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *TailManyRequest) GetOpen() []*TaggedTail {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *TailManyRequest) GetCredits() []*TailCredit {
+	if x != nil {
+		return x.Credits
+	}
+	return nil
+}
+
+func (x *TailManyRequest) GetClose() []uint64 {
+	if x != nil {
+		return x.Close
+	}
+	return nil
+}
+
+type TaggedTail struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Greater than all earlier tags on this stream. Otherwise the stream ends with INVALID.
+	Tag           uint64       `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
+	Tail          *TailRequest `protobuf:"bytes,2,opt,name=tail,proto3" json:"tail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaggedTail) Reset() {
+	*x = TaggedTail{}
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaggedTail) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaggedTail) ProtoMessage() {}
+
+func (x *TaggedTail) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaggedTail.ProtoReflect.Descriptor instead.
+func (*TaggedTail) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *TaggedTail) GetTag() uint64 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
+}
+
+func (x *TaggedTail) GetTail() *TailRequest {
+	if x != nil {
+		return x.Tail
+	}
+	return nil
+}
+
+// A tail starts with 1 MiB of credit, and each answer uses up its `cost_bytes`. Without credit, the tail pauses, headers
+// included, and the other tails continue. The last answer before a pause may overdraw the credit.
+type TailCredit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Tag   uint64                 `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
+	// Added to the credit. Return the cost of the answers that you have processed.
+	Bytes         uint32 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailCredit) Reset() {
+	*x = TailCredit{}
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailCredit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailCredit) ProtoMessage() {}
+
+func (x *TailCredit) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
+func (*TailCredit) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *TailCredit) GetTag() uint64 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
+}
+
+func (x *TailCredit) GetBytes() uint32 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+type TailManyResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The answers of one tail are in order.
+	Answers       []*TailAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailManyResponse) Reset() {
+	*x = TailManyResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailManyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailManyResponse) ProtoMessage() {}
+
+func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailManyResponse.ProtoReflect.Descriptor instead.
+func (*TailManyResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *TailManyResponse) GetAnswers() []*TailAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+type TailAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Tag   uint64                 `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
+	// Types that are valid to be assigned to Result:
+	//
+	//	*TailAnswer_Ok
+	//	*TailAnswer_Error
+	Result isTailAnswer_Result `protobuf_oneof:"result"`
+	// See TailCredit.
+	CostBytes     uint32 `protobuf:"varint,4,opt,name=cost_bytes,json=costBytes,proto3" json:"cost_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailAnswer) Reset() {
+	*x = TailAnswer{}
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailAnswer) ProtoMessage() {}
+
+func (x *TailAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailAnswer.ProtoReflect.Descriptor instead.
+func (*TailAnswer) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *TailAnswer) GetTag() uint64 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
+}
+
+func (x *TailAnswer) GetResult() isTailAnswer_Result {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *TailAnswer) GetOk() *ReadResponse {
+	if x != nil {
+		if x, ok := x.Result.(*TailAnswer_Ok); ok {
+			return x.Ok
+		}
+	}
+	return nil
+}
+
+func (x *TailAnswer) GetError() *ErrorDetail {
+	if x != nil {
+		if x, ok := x.Result.(*TailAnswer_Error); ok {
+			return x.Error
+		}
+	}
+	return nil
+}
+
+func (x *TailAnswer) GetCostBytes() uint32 {
+	if x != nil {
+		return x.CostBytes
+	}
+	return 0
+}
+
+type isTailAnswer_Result interface {
+	isTailAnswer_Result()
+}
+
+type TailAnswer_Ok struct {
+	Ok *ReadResponse `protobuf:"bytes,2,opt,name=ok,proto3,oneof"`
+}
+
+type TailAnswer_Error struct {
+	// Ends this tail only. UNSUPPORTED if this node would have to relay it: call Tail then.
+	Error *ErrorDetail `protobuf:"bytes,3,opt,name=error,proto3,oneof"`
+}
+
+func (*TailAnswer_Ok) isTailAnswer_Result() {}
+
+func (*TailAnswer_Error) isTailAnswer_Result() {}
+
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Present in the first message, and in a Tail at least once in each header interval.
@@ -6717,7 +7224,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6729,7 +7236,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6742,7 +7249,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -6800,20 +7307,24 @@ type StoredBatch struct {
 	// `visible_to` on.
 	VisibleFrom uint64 `protobuf:"varint,4,opt,name=visible_from,json=visibleFrom,proto3" json:"visible_from,omitempty"`
 	VisibleTo   uint64 `protobuf:"varint,5,opt,name=visible_to,json=visibleTo,proto3" json:"visible_to,omitempty"`
-	// A serialized RecordBatch, exactly as it was appended.
+	// A serialized RecordBatch, exactly as it was appended. Empty with `packed`.
 	Batch []byte `protobuf:"bytes,6,opt,name=batch,proto3" json:"batch,omitempty"`
-	// The CRC32C (Castagnoli) of `batch`.
+	// The CRC32C (Castagnoli) of the plain batch, also with `packed`.
 	BatchCrc32C uint32 `protobuf:"fixed32,7,opt,name=batch_crc32c,json=batchCrc32c,proto3" json:"batch_crc32c,omitempty"`
 	// Writer epoch and producer of the append, if it had them.
-	WriterEpoch   *uint64   `protobuf:"varint,8,opt,name=writer_epoch,json=writerEpoch,proto3,oneof" json:"writer_epoch,omitempty"`
-	Producer      *Producer `protobuf:"bytes,9,opt,name=producer,proto3,oneof" json:"producer,omitempty"`
+	WriterEpoch *uint64   `protobuf:"varint,8,opt,name=writer_epoch,json=writerEpoch,proto3,oneof" json:"writer_epoch,omitempty"`
+	Producer    *Producer `protobuf:"bytes,9,opt,name=producer,proto3,oneof" json:"producer,omitempty"`
+	// Instead of `batch`, and only in one of the request's `packings`.
+	Packed *Packed `protobuf:"bytes,10,opt,name=packed,proto3" json:"packed,omitempty"`
+	// The size of these records as a Kafka producer sent them. Absent: the size of the plain batch.
+	SentBytes     *uint32 `protobuf:"varint,11,opt,name=sent_bytes,json=sentBytes,proto3,oneof" json:"sent_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6825,7 +7336,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6838,7 +7349,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -6904,6 +7415,20 @@ func (x *StoredBatch) GetProducer() *Producer {
 	return nil
 }
 
+func (x *StoredBatch) GetPacked() *Packed {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
+func (x *StoredBatch) GetSentBytes() uint32 {
+	if x != nil && x.SentBytes != nil {
+		return *x.SentBytes
+	}
+	return 0
+}
+
 // A record with its offset. In a table, the latest record of its key. Rows outlive the trimming of their records.
 type Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6916,7 +7441,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6928,7 +7453,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6941,7 +7466,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -6983,7 +7508,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6995,7 +7520,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7008,7 +7533,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -7053,7 +7578,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7065,7 +7590,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7078,7 +7603,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -7121,7 +7646,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7133,7 +7658,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7146,7 +7671,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -7181,7 +7706,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7193,7 +7718,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7206,7 +7731,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -7256,7 +7781,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7268,7 +7793,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7281,7 +7806,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -7312,7 +7837,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7324,7 +7849,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7337,7 +7862,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -7379,7 +7904,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7391,7 +7916,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7404,7 +7929,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -7452,7 +7977,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7464,7 +7989,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7477,7 +8002,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -7570,7 +8095,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7582,7 +8107,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7595,7 +8120,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -7638,7 +8163,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7650,7 +8175,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7663,7 +8188,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -7733,7 +8258,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7745,7 +8270,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7758,7 +8283,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -7818,7 +8343,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7830,7 +8355,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7843,7 +8368,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -7886,7 +8411,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7898,7 +8423,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7911,7 +8436,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -7974,7 +8499,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7986,7 +8511,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7999,7 +8524,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -8168,7 +8693,13 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\fKeyCondition\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x88\x01\x01B\t\n" +
-	"\a_offset\"\xd9\x01\n" +
+	"\a_offset\"\x86\x01\n" +
+	"\x06Packed\x12-\n" +
+	"\apacking\x18\x01 \x01(\x0e2\x13.quorate.v1.PackingR\apacking\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x16\n" +
+	"\x06crc32c\x18\x03 \x01(\aR\x06crc32c\x12\x1f\n" +
+	"\vplain_bytes\x18\x04 \x01(\rR\n" +
+	"plainBytes\"\xb8\x02\n" +
 	"\n" +
 	"AppendPart\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x14\n" +
@@ -8177,20 +8708,25 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\arecords\x18\x04 \x03(\v2\x12.quorate.v1.RecordR\arecords\x12<\n" +
 	"\n" +
 	"conditions\x18\x05 \x01(\v2\x1c.quorate.v1.AppendConditionsR\n" +
-	"conditionsB\x0f\n" +
-	"\r_batch_crc32c\"\x97\x01\n" +
+	"conditions\x12*\n" +
+	"\x06packed\x18\x06 \x01(\v2\x12.quorate.v1.PackedR\x06packed\x12\"\n" +
+	"\n" +
+	"sent_bytes\x18\a \x01(\rH\x01R\tsentBytes\x88\x01\x01B\x0f\n" +
+	"\r_batch_crc32cB\r\n" +
+	"\v_sent_bytes\"\x97\x01\n" +
 	"\rAppendRequest\x12*\n" +
 	"\x04part\x18\x01 \x01(\v2\x16.quorate.v1.AppendPartR\x04part\x12!\n" +
 	"\x03ack\x18\x02 \x01(\x0e2\x0f.quorate.v1.AckR\x03ack\x12\x18\n" +
 	"\areceipt\x18\x03 \x01(\bR\areceipt\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x04 \x01(\x04R\ttimeoutMs\"\xa2\x01\n" +
+	"timeout_ms\x18\x04 \x01(\x04R\ttimeoutMs\"\xc9\x01\n" +
 	"\x0eAppendResponse\x12,\n" +
 	"\x04part\x18\x01 \x01(\v2\x18.quorate.v1.AppendedPartR\x04part\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\x12\x1d\n" +
 	"\n" +
-	"durable_on\x18\x04 \x03(\x04R\tdurableOn\"\xbb\x01\n" +
+	"durable_on\x18\x04 \x03(\x04R\tdurableOn\x12%\n" +
+	"\x0eaccepts_packed\x18\x05 \x01(\bR\racceptsPacked\"\xbb\x01\n" +
 	"\fAppendedPart\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -8210,20 +8746,21 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05parts\x18\x01 \x03(\v2\x16.quorate.v1.AppendPartR\x05parts\x12!\n" +
 	"\x03ack\x18\x02 \x01(\x0e2\x0f.quorate.v1.AckR\x03ack\x12G\n" +
 	"\x10acknowledgements\x18\x03 \x03(\v2\x1b.quorate.v1.AcknowledgementR\x10acknowledgements\x12\x18\n" +
-	"\areceipt\x18\x04 \x01(\bR\areceipt\"\xa9\x01\n" +
+	"\areceipt\x18\x04 \x01(\bR\areceipt\"\xd0\x01\n" +
 	"\x13AppendMultiResponse\x12.\n" +
 	"\x05parts\x18\x01 \x03(\v2\x18.quorate.v1.AppendedPartR\x05parts\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\x12\x1d\n" +
 	"\n" +
-	"durable_on\x18\x04 \x03(\x04R\tdurableOn\"\x92\x01\n" +
+	"durable_on\x18\x04 \x03(\x04R\tdurableOn\x12%\n" +
+	"\x0eaccepts_packed\x18\x05 \x01(\bR\racceptsPacked\"\x92\x01\n" +
 	"\x05Stamp\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
 	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12!\n" +
-	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xfc\x05\n" +
+	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xaf\x06\n" +
 	"\aLogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12 \n" +
@@ -8250,8 +8787,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"attributes\x18\x13 \x01(\v2\x16.quorate.v1.AttributesR\n" +
 	"attributes\x12.\n" +
-	"\alineage\x18\x14 \x03(\v2\x14.quorate.v1.AncestorR\alineageB\x0f\n" +
-	"\r_writer_epoch\"n\n" +
+	"\alineage\x18\x14 \x03(\v2\x14.quorate.v1.AncestorR\alineage\x12\"\n" +
+	"\n" +
+	"sent_bytes\x18\x15 \x01(\x04H\x01R\tsentBytes\x88\x01\x01B\x0f\n" +
+	"\r_writer_epochB\r\n" +
+	"\v_sent_bytes\"n\n" +
 	"\bAncestor\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -8607,7 +9147,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\ftimestamp_ms\x18\x02 \x01(\x04H\x00R\vtimestampMs\x12\x14\n" +
 	"\x04last\x18\x03 \x01(\x04H\x00R\x04last\x120\n" +
 	"\x13record_timestamp_ms\x18\x04 \x01(\x12H\x00R\x11recordTimestampMsB\x06\n" +
-	"\x04from\"\xa9\x02\n" +
+	"\x04from\"\xda\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
 	"\x04from\x18\x02 \x01(\v2\x14.quorate.v1.ReadFromR\x04from\x12 \n" +
@@ -8616,7 +9156,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"maxRecords\x12\x1b\n" +
 	"\tmax_bytes\x18\x05 \x01(\x04R\bmaxBytes\x129\n" +
 	"\vconsistency\x18\x06 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
-	"\vincarnation\x18\a \x01(\x04H\x01R\vincarnation\x88\x01\x01B\f\n" +
+	"\vincarnation\x18\a \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12/\n" +
+	"\bpackings\x18\b \x03(\x0e2\x13.quorate.v1.PackingR\bpackingsB\f\n" +
 	"\n" +
 	"_to_offsetB\x0e\n" +
 	"\f_incarnation\"?\n" +
@@ -8638,7 +9179,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05error\x18\x03 \x01(\v2\x17.quorate.v1.ErrorDetailH\x00R\x05error\x123\n" +
 	"\tcall_read\x18\x04 \x01(\x0e2\x14.quorate.v1.CallReadH\x00R\bcallRead\x121\n" +
 	"\x04rows\x18\x05 \x01(\v2\x1b.quorate.v1.GetKeysResponseH\x00R\x04rowsB\b\n" +
-	"\x06result\"\xbb\x02\n" +
+	"\x06result\"\xec\x02\n" +
 	"\vTailRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
 	"\x04from\x18\x02 \x01(\v2\x14.quorate.v1.ReadFromR\x04from\x129\n" +
@@ -8646,8 +9187,31 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12,\n" +
 	"\x12header_interval_ms\x18\x05 \x01(\x04R\x10headerIntervalMs\x12-\n" +
 	"\x06filter\x18\x06 \x01(\v2\x15.quorate.v1.KeyFilterR\x06filter\x12!\n" +
-	"\foffsets_only\x18\a \x01(\bR\voffsetsOnlyB\x0e\n" +
-	"\f_incarnation\"\x8d\x02\n" +
+	"\foffsets_only\x18\a \x01(\bR\voffsetsOnly\x12/\n" +
+	"\bpackings\x18\b \x03(\x0e2\x13.quorate.v1.PackingR\bpackingsB\x0e\n" +
+	"\f_incarnation\"\x85\x01\n" +
+	"\x0fTailManyRequest\x12*\n" +
+	"\x04open\x18\x01 \x03(\v2\x16.quorate.v1.TaggedTailR\x04open\x120\n" +
+	"\acredits\x18\x02 \x03(\v2\x16.quorate.v1.TailCreditR\acredits\x12\x14\n" +
+	"\x05close\x18\x03 \x03(\x04R\x05close\"K\n" +
+	"\n" +
+	"TaggedTail\x12\x10\n" +
+	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12+\n" +
+	"\x04tail\x18\x02 \x01(\v2\x17.quorate.v1.TailRequestR\x04tail\"4\n" +
+	"\n" +
+	"TailCredit\x12\x10\n" +
+	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"D\n" +
+	"\x10TailManyResponse\x120\n" +
+	"\aanswers\x18\x01 \x03(\v2\x16.quorate.v1.TailAnswerR\aanswers\"\xa4\x01\n" +
+	"\n" +
+	"TailAnswer\x12\x10\n" +
+	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12*\n" +
+	"\x02ok\x18\x02 \x01(\v2\x18.quorate.v1.ReadResponseH\x00R\x02ok\x12/\n" +
+	"\x05error\x18\x03 \x01(\v2\x17.quorate.v1.ErrorDetailH\x00R\x05error\x12\x1d\n" +
+	"\n" +
+	"cost_bytes\x18\x04 \x01(\rR\tcostBytesB\b\n" +
+	"\x06result\"\x8d\x02\n" +
 	"\fReadResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x121\n" +
 	"\abatches\x18\x02 \x03(\v2\x17.quorate.v1.StoredBatchR\abatches\x12\x1a\n" +
@@ -8656,7 +9220,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x04rows\x18\x05 \x03(\v2\x0f.quorate.v1.RowR\x04rows\x12$\n" +
 	"\vfiltered_to\x18\x06 \x01(\x04H\x00R\n" +
 	"filteredTo\x88\x01\x01B\x0e\n" +
-	"\f_filtered_to\"\xe1\x02\n" +
+	"\f_filtered_to\"\xc0\x03\n" +
 	"\vStoredBatch\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12!\n" +
@@ -8667,9 +9231,14 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05batch\x18\x06 \x01(\fR\x05batch\x12!\n" +
 	"\fbatch_crc32c\x18\a \x01(\aR\vbatchCrc32c\x12&\n" +
 	"\fwriter_epoch\x18\b \x01(\x04H\x00R\vwriterEpoch\x88\x01\x01\x125\n" +
-	"\bproducer\x18\t \x01(\v2\x14.quorate.v1.ProducerH\x01R\bproducer\x88\x01\x01B\x0f\n" +
+	"\bproducer\x18\t \x01(\v2\x14.quorate.v1.ProducerH\x01R\bproducer\x88\x01\x01\x12*\n" +
+	"\x06packed\x18\n" +
+	" \x01(\v2\x12.quorate.v1.PackedR\x06packed\x12\"\n" +
+	"\n" +
+	"sent_bytes\x18\v \x01(\rH\x02R\tsentBytes\x88\x01\x01B\x0f\n" +
 	"\r_writer_epochB\v\n" +
-	"\t_producer\"l\n" +
+	"\t_producerB\r\n" +
+	"\v_sent_bytes\"l\n" +
 	"\x03Row\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.quorate.v1.RecordR\x06record\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12!\n" +
@@ -8794,7 +9363,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x0e_next_sequenceB\t\n" +
 	"\a_age_msB\x06\n" +
 	"\x04_keyB\r\n" +
-	"\v_key_offset*L\n" +
+	"\v_key_offset*G\n" +
+	"\aPacking\x12\x17\n" +
+	"\x13PACKING_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fPACKING_ZSTD\x10\x01\x12\x11\n" +
+	"\rPACKING_KAFKA\x10\x02*L\n" +
 	"\x03Ack\x12\x13\n" +
 	"\x0fACK_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -8889,7 +9462,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\x9e\x10\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\xe9\x10\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -8914,7 +9487,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\fDeleteCursor\x12\x1f.quorate.v1.DeleteCursorRequest\x1a .quorate.v1.DeleteCursorResponse\x12;\n" +
 	"\x04Read\x12\x17.quorate.v1.ReadRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12I\n" +
 	"\bReadMany\x12\x1b.quorate.v1.ReadManyRequest\x1a\x1c.quorate.v1.ReadManyResponse(\x010\x01\x12;\n" +
-	"\x04Tail\x12\x17.quorate.v1.TailRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12B\n" +
+	"\x04Tail\x12\x17.quorate.v1.TailRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12I\n" +
+	"\bTailMany\x12\x1b.quorate.v1.TailManyRequest\x1a\x1c.quorate.v1.TailManyResponse(\x010\x01\x12B\n" +
 	"\aGetKeys\x12\x1a.quorate.v1.GetKeysRequest\x1a\x1b.quorate.v1.GetKeysResponse\x12J\n" +
 	"\tScanTable\x12\x1c.quorate.v1.ScanTableRequest\x1a\x1d.quorate.v1.ScanTableResponse0\x01\x12W\n" +
 	"\x0eSetTableLimits\x12!.quorate.v1.SetTableLimitsRequest\x1a\".quorate.v1.SetTableLimitsResponse\x12K\n" +
@@ -8933,299 +9507,319 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_log_proto_rawDescData
 }
 
-var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
 var file_quorate_v1_log_proto_goTypes = []any{
-	(Ack)(0),                        // 0: quorate.v1.Ack
-	(OnFull)(0),                     // 1: quorate.v1.OnFull
-	(CursorMode)(0),                 // 2: quorate.v1.CursorMode
-	(Level)(0),                      // 3: quorate.v1.Level
-	(OnUnmet)(0),                    // 4: quorate.v1.OnUnmet
-	(Role)(0),                       // 5: quorate.v1.Role
-	(ReadMethod)(0),                 // 6: quorate.v1.ReadMethod
-	(CallRead)(0),                   // 7: quorate.v1.CallRead
-	(CleanupPolicy)(0),              // 8: quorate.v1.CleanupPolicy
-	(Effect)(0),                     // 9: quorate.v1.Effect
-	(ErrorKind)(0),                  // 10: quorate.v1.ErrorKind
-	(*Record)(nil),                  // 11: quorate.v1.Record
-	(*Header)(nil),                  // 12: quorate.v1.Header
-	(*RecordBatch)(nil),             // 13: quorate.v1.RecordBatch
-	(*Producer)(nil),                // 14: quorate.v1.Producer
-	(*RecordSequence)(nil),          // 15: quorate.v1.RecordSequence
-	(*AppendConditions)(nil),        // 16: quorate.v1.AppendConditions
-	(*KeyCondition)(nil),            // 17: quorate.v1.KeyCondition
-	(*AppendPart)(nil),              // 18: quorate.v1.AppendPart
-	(*AppendRequest)(nil),           // 19: quorate.v1.AppendRequest
-	(*AppendResponse)(nil),          // 20: quorate.v1.AppendResponse
-	(*AppendedPart)(nil),            // 21: quorate.v1.AppendedPart
-	(*AppendStreamRequest)(nil),     // 22: quorate.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),    // 23: quorate.v1.AppendStreamResponse
-	(*AppendMultiRequest)(nil),      // 24: quorate.v1.AppendMultiRequest
-	(*AppendMultiResponse)(nil),     // 25: quorate.v1.AppendMultiResponse
-	(*Stamp)(nil),                   // 26: quorate.v1.Stamp
-	(*LogInfo)(nil),                 // 27: quorate.v1.LogInfo
-	(*Ancestor)(nil),                // 28: quorate.v1.Ancestor
-	(*Attributes)(nil),              // 29: quorate.v1.Attributes
-	(*Attribute)(nil),               // 30: quorate.v1.Attribute
-	(*Retention)(nil),               // 31: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 32: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 33: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 34: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 35: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 36: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 37: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 38: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 39: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 40: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 41: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 42: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 43: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 44: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 45: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 46: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 47: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 48: quorate.v1.SetReadLevelResponse
-	(*SetAttributesRequest)(nil),    // 49: quorate.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),   // 50: quorate.v1.SetAttributesResponse
-	(*SetRetentionRequest)(nil),     // 51: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 52: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 53: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 54: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 55: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 56: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 57: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 58: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 59: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 60: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 61: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 62: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 63: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 64: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 65: quorate.v1.CursorInfo
-	(*CursorCommit)(nil),            // 66: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 67: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 68: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 69: quorate.v1.CommitCursorRequest
-	(*CommitCursorResponse)(nil),    // 70: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 71: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 72: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 73: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 74: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 75: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 76: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 77: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 78: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 79: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 80: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 81: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 82: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 83: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 84: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 85: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 86: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 87: quorate.v1.TailRequest
-	(*ReadResponse)(nil),            // 88: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 89: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 90: quorate.v1.Row
-	(*TableLimits)(nil),             // 91: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 92: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 93: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 94: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 95: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 96: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 97: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 98: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 99: quorate.v1.ScanTableResponse
-	(*DeleteRowsRequest)(nil),       // 100: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 101: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 102: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 103: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 104: quorate.v1.ErrorDetail
+	(Packing)(0),                    // 0: quorate.v1.Packing
+	(Ack)(0),                        // 1: quorate.v1.Ack
+	(OnFull)(0),                     // 2: quorate.v1.OnFull
+	(CursorMode)(0),                 // 3: quorate.v1.CursorMode
+	(Level)(0),                      // 4: quorate.v1.Level
+	(OnUnmet)(0),                    // 5: quorate.v1.OnUnmet
+	(Role)(0),                       // 6: quorate.v1.Role
+	(ReadMethod)(0),                 // 7: quorate.v1.ReadMethod
+	(CallRead)(0),                   // 8: quorate.v1.CallRead
+	(CleanupPolicy)(0),              // 9: quorate.v1.CleanupPolicy
+	(Effect)(0),                     // 10: quorate.v1.Effect
+	(ErrorKind)(0),                  // 11: quorate.v1.ErrorKind
+	(*Record)(nil),                  // 12: quorate.v1.Record
+	(*Header)(nil),                  // 13: quorate.v1.Header
+	(*RecordBatch)(nil),             // 14: quorate.v1.RecordBatch
+	(*Producer)(nil),                // 15: quorate.v1.Producer
+	(*RecordSequence)(nil),          // 16: quorate.v1.RecordSequence
+	(*AppendConditions)(nil),        // 17: quorate.v1.AppendConditions
+	(*KeyCondition)(nil),            // 18: quorate.v1.KeyCondition
+	(*Packed)(nil),                  // 19: quorate.v1.Packed
+	(*AppendPart)(nil),              // 20: quorate.v1.AppendPart
+	(*AppendRequest)(nil),           // 21: quorate.v1.AppendRequest
+	(*AppendResponse)(nil),          // 22: quorate.v1.AppendResponse
+	(*AppendedPart)(nil),            // 23: quorate.v1.AppendedPart
+	(*AppendStreamRequest)(nil),     // 24: quorate.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),    // 25: quorate.v1.AppendStreamResponse
+	(*AppendMultiRequest)(nil),      // 26: quorate.v1.AppendMultiRequest
+	(*AppendMultiResponse)(nil),     // 27: quorate.v1.AppendMultiResponse
+	(*Stamp)(nil),                   // 28: quorate.v1.Stamp
+	(*LogInfo)(nil),                 // 29: quorate.v1.LogInfo
+	(*Ancestor)(nil),                // 30: quorate.v1.Ancestor
+	(*Attributes)(nil),              // 31: quorate.v1.Attributes
+	(*Attribute)(nil),               // 32: quorate.v1.Attribute
+	(*Retention)(nil),               // 33: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 34: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 35: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 36: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 37: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 38: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 39: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 40: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 41: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 42: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 43: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 44: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 45: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 46: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 47: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 48: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 49: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 50: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 51: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 52: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 53: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 54: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 55: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 56: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 57: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 58: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 59: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 60: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 61: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 62: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 63: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 64: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 65: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 66: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 67: quorate.v1.CursorInfo
+	(*CursorCommit)(nil),            // 68: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 69: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 70: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 71: quorate.v1.CommitCursorRequest
+	(*CommitCursorResponse)(nil),    // 72: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 73: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 74: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 75: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 76: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 77: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 78: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 79: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 80: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 81: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 82: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 83: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 84: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 85: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 86: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 87: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 88: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 89: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 90: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 91: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 92: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 93: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 94: quorate.v1.TailAnswer
+	(*ReadResponse)(nil),            // 95: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 96: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 97: quorate.v1.Row
+	(*TableLimits)(nil),             // 98: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 99: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 100: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 101: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 102: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 103: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 104: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 105: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 106: quorate.v1.ScanTableResponse
+	(*DeleteRowsRequest)(nil),       // 107: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 108: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 109: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 110: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 111: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
-	12,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
-	11,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
-	15,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
-	14,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
-	17,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
-	11,  // 5: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
-	16,  // 6: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
-	18,  // 7: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
-	0,   // 8: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
-	21,  // 9: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
-	26,  // 10: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
-	19,  // 11: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
-	20,  // 12: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	104, // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
-	18,  // 14: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
-	0,   // 15: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	60,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
-	21,  // 17: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
-	26,  // 18: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	32,  // 19: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	31,  // 20: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	94,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	29,  // 22: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
-	28,  // 23: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
-	30,  // 24: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
-	1,   // 25: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
-	3,   // 26: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	32,  // 27: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	31,  // 28: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	91,  // 29: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	29,  // 30: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
-	27,  // 31: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 32: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	77,  // 33: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	27,  // 34: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	80,  // 35: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	77,  // 36: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	27,  // 37: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	80,  // 38: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	26,  // 39: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 40: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 41: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 42: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	32,  // 43: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	27,  // 44: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 45: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	29,  // 46: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
-	27,  // 47: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 48: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
-	31,  // 49: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	27,  // 50: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 51: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
-	2,   // 52: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	53,  // 53: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	54,  // 54: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	57,  // 55: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	58,  // 56: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	26,  // 57: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	59,  // 58: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	59,  // 59: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	60,  // 60: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	26,  // 61: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	77,  // 62: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	65,  // 63: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	80,  // 64: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
-	2,   // 65: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	71,  // 66: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	72,  // 67: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	66,  // 68: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	66,  // 69: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	26,  // 70: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	2,   // 71: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	53,  // 72: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	72,  // 73: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	65,  // 74: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	26,  // 75: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 76: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 77: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	4,   // 78: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	78,  // 79: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	6,   // 80: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	5,   // 81: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	79,  // 82: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	32,  // 83: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	81,  // 84: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	77,  // 85: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	84,  // 86: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	82,  // 87: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	96,  // 88: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	86,  // 89: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	88,  // 90: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	104, // 91: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	7,   // 92: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	97,  // 93: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	81,  // 94: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	77,  // 95: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	95,  // 96: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	80,  // 97: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	89,  // 98: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	90,  // 99: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	14,  // 100: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	11,  // 101: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	92,  // 102: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
-	8,   // 103: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	92,  // 104: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	31,  // 105: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	91,  // 106: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	77,  // 107: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	80,  // 108: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	90,  // 109: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	77,  // 110: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	80,  // 111: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	90,  // 112: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	0,   // 113: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	26,  // 114: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	91,  // 115: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	93,  // 116: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	27,  // 117: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	26,  // 118: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	10,  // 119: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	9,   // 120: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	79,  // 121: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	26,  // 122: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	80,  // 123: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	33,  // 124: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	35,  // 125: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	37,  // 126: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	39,  // 127: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	41,  // 128: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	43,  // 129: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	47,  // 130: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	51,  // 131: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	49,  // 132: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	45,  // 133: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	19,  // 134: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	22,  // 135: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	24,  // 136: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	55,  // 137: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	61,  // 138: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	67,  // 139: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	63,  // 140: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	73,  // 141: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	69,  // 142: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	75,  // 143: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	82,  // 144: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	83,  // 145: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	87,  // 146: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	96,  // 147: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	98,  // 148: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	102, // 149: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	100, // 150: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	34,  // 151: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	36,  // 152: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	38,  // 153: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	40,  // 154: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	42,  // 155: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	44,  // 156: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	48,  // 157: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	52,  // 158: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	50,  // 159: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	46,  // 160: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	20,  // 161: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	23,  // 162: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	25,  // 163: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	56,  // 164: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	62,  // 165: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	68,  // 166: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	64,  // 167: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	74,  // 168: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	70,  // 169: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	76,  // 170: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	88,  // 171: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	85,  // 172: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	88,  // 173: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	97,  // 174: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	99,  // 175: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	103, // 176: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	101, // 177: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	151, // [151:178] is the sub-list for method output_type
-	124, // [124:151] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	13,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
+	12,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
+	16,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
+	15,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
+	18,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
+	0,   // 5: quorate.v1.Packed.packing:type_name -> quorate.v1.Packing
+	12,  // 6: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
+	17,  // 7: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
+	19,  // 8: quorate.v1.AppendPart.packed:type_name -> quorate.v1.Packed
+	20,  // 9: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
+	1,   // 10: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
+	23,  // 11: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
+	28,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
+	21,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
+	22,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
+	111, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	20,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
+	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
+	62,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	23,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
+	28,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
+	34,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	33,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	101, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	31,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	30,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
+	32,  // 26: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	2,   // 27: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
+	4,   // 28: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
+	34,  // 29: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	33,  // 30: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	98,  // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	31,  // 32: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	29,  // 33: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	28,  // 34: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	79,  // 35: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	29,  // 36: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	82,  // 37: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	79,  // 38: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	29,  // 39: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	82,  // 40: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	28,  // 41: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	28,  // 42: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	28,  // 43: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	28,  // 44: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	34,  // 45: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	29,  // 46: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	28,  // 47: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 48: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	29,  // 49: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	28,  // 50: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	33,  // 51: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	29,  // 52: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	28,  // 53: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 54: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
+	55,  // 55: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	56,  // 56: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	59,  // 57: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	60,  // 58: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	28,  // 59: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	61,  // 60: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	61,  // 61: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	62,  // 62: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	28,  // 63: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	79,  // 64: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	67,  // 65: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	82,  // 66: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	3,   // 67: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
+	73,  // 68: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	74,  // 69: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	68,  // 70: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	68,  // 71: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	28,  // 72: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 73: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	55,  // 74: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	74,  // 75: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	67,  // 76: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	28,  // 77: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	28,  // 78: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	4,   // 79: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	5,   // 80: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	80,  // 81: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	7,   // 82: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	6,   // 83: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	81,  // 84: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	34,  // 85: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	83,  // 86: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	79,  // 87: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	0,   // 88: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
+	86,  // 89: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	84,  // 90: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	103, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	88,  // 92: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	95,  // 93: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	111, // 94: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	8,   // 95: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	104, // 96: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	83,  // 97: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	79,  // 98: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	102, // 99: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	0,   // 100: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
+	91,  // 101: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	92,  // 102: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	89,  // 103: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	94,  // 104: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	95,  // 105: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	111, // 106: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	82,  // 107: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	96,  // 108: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	97,  // 109: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	15,  // 110: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	19,  // 111: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	12,  // 112: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	99,  // 113: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	9,   // 114: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	99,  // 115: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	33,  // 116: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	98,  // 117: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	79,  // 118: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	82,  // 119: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	97,  // 120: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	79,  // 121: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	82,  // 122: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	97,  // 123: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	1,   // 124: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	28,  // 125: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	98,  // 126: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	100, // 127: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	29,  // 128: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	28,  // 129: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	11,  // 130: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	10,  // 131: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	81,  // 132: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	28,  // 133: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	82,  // 134: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	35,  // 135: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	37,  // 136: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	39,  // 137: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	41,  // 138: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	43,  // 139: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	45,  // 140: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	49,  // 141: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	53,  // 142: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	51,  // 143: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	47,  // 144: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	21,  // 145: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	24,  // 146: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	26,  // 147: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	57,  // 148: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	63,  // 149: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	69,  // 150: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	65,  // 151: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	75,  // 152: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	71,  // 153: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	77,  // 154: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	84,  // 155: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	85,  // 156: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	89,  // 157: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	90,  // 158: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	103, // 159: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	105, // 160: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	109, // 161: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	107, // 162: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	36,  // 163: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	38,  // 164: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	40,  // 165: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	42,  // 166: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	44,  // 167: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	46,  // 168: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	50,  // 169: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	54,  // 170: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	52,  // 171: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	48,  // 172: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	22,  // 173: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	25,  // 174: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	27,  // 175: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	58,  // 176: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	64,  // 177: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	70,  // 178: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	66,  // 179: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	76,  // 180: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	72,  // 181: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	78,  // 182: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	95,  // 183: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	87,  // 184: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	95,  // 185: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	93,  // 186: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	104, // 187: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	106, // 188: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	110, // 189: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	108, // 190: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	163, // [163:191] is the sub-list for method output_type
+	135, // [135:163] is the sub-list for method input_type
+	135, // [135:135] is the sub-list for extension type_name
+	135, // [135:135] is the sub-list for extension extendee
+	0,   // [0:135] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -9236,61 +9830,65 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[0].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[5].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[6].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[7].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[12].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[8].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[13].OneofWrappers = []any{
 		(*AppendStreamResponse_Ok)(nil),
 		(*AppendStreamResponse_Error)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[21].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[40].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[42].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[35].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[39].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[43].OneofWrappers = []any{
 		(*CursorPlace_Offset)(nil),
 		(*CursorPlace_Oldest)(nil),
 		(*CursorPlace_End)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[44].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[46].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[49].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[54].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[61].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[47].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[50].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[55].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[62].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[71].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[71].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[80].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[85].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{
+		(*TailAnswer_Ok)(nil),
+		(*TailAnswer_Error)(nil),
+	}
+	file_quorate_v1_log_proto_msgTypes[83].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[87].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[89].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[93].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[95].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[96].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[97].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[99].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -9298,8 +9896,8 @@ func file_quorate_v1_log_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
-			NumEnums:      11,
-			NumMessages:   94,
+			NumEnums:      12,
+			NumMessages:   100,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

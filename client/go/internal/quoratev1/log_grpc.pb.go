@@ -63,6 +63,7 @@ const (
 	LogService_Read_FullMethodName            = "/quorate.v1.LogService/Read"
 	LogService_ReadMany_FullMethodName        = "/quorate.v1.LogService/ReadMany"
 	LogService_Tail_FullMethodName            = "/quorate.v1.LogService/Tail"
+	LogService_TailMany_FullMethodName        = "/quorate.v1.LogService/TailMany"
 	LogService_GetKeys_FullMethodName         = "/quorate.v1.LogService/GetKeys"
 	LogService_ScanTable_FullMethodName       = "/quorate.v1.LogService/ScanTable"
 	LogService_SetTableLimits_FullMethodName  = "/quorate.v1.LogService/SetTableLimits"
@@ -145,6 +146,11 @@ type LogServiceClient interface {
 	ReadMany(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadManyRequest, ReadManyResponse], error)
 	// Reads like Read, then sends new records as they are appended, until the caller ends the call.
 	Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
+	// Carries many tails on one stream. Each has the permissions, consistency, messages and errors of a Tail call. Records
+	// that are applied together share a message, and tails with the same header interval get their headers together. A
+	// trim causes an additional header. The stream ends with OK after the caller's last request and the end of the last
+	// tail. Releases before 0.9.0 lack this call.
+	TailMany(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TailManyRequest, TailManyResponse], error)
 	// Returns the rows of up to 1000 keys, all from one state. A table is a log that also keeps the latest record of each
 	// key, as a row. Tables require format level 11. Calls about tables fail with INVALID on other logs.
 	GetKeys(ctx context.Context, in *GetKeysRequest, opts ...grpc.CallOption) (*GetKeysResponse, error)
@@ -420,6 +426,19 @@ func (c *logServiceClient) Tail(ctx context.Context, in *TailRequest, opts ...gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type LogService_TailClient = grpc.ServerStreamingClient[ReadResponse]
 
+func (c *logServiceClient) TailMany(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TailManyRequest, TailManyResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &LogService_ServiceDesc.Streams[4], LogService_TailMany_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TailManyRequest, TailManyResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LogService_TailManyClient = grpc.BidiStreamingClient[TailManyRequest, TailManyResponse]
+
 func (c *logServiceClient) GetKeys(ctx context.Context, in *GetKeysRequest, opts ...grpc.CallOption) (*GetKeysResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetKeysResponse)
@@ -432,7 +451,7 @@ func (c *logServiceClient) GetKeys(ctx context.Context, in *GetKeysRequest, opts
 
 func (c *logServiceClient) ScanTable(ctx context.Context, in *ScanTableRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanTableResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &LogService_ServiceDesc.Streams[4], LogService_ScanTable_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &LogService_ServiceDesc.Streams[5], LogService_ScanTable_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -545,6 +564,11 @@ type LogServiceServer interface {
 	ReadMany(grpc.BidiStreamingServer[ReadManyRequest, ReadManyResponse]) error
 	// Reads like Read, then sends new records as they are appended, until the caller ends the call.
 	Tail(*TailRequest, grpc.ServerStreamingServer[ReadResponse]) error
+	// Carries many tails on one stream. Each has the permissions, consistency, messages and errors of a Tail call. Records
+	// that are applied together share a message, and tails with the same header interval get their headers together. A
+	// trim causes an additional header. The stream ends with OK after the caller's last request and the end of the last
+	// tail. Releases before 0.9.0 lack this call.
+	TailMany(grpc.BidiStreamingServer[TailManyRequest, TailManyResponse]) error
 	// Returns the rows of up to 1000 keys, all from one state. A table is a log that also keeps the latest record of each
 	// key, as a row. Tables require format level 11. Calls about tables fail with INVALID on other logs.
 	GetKeys(context.Context, *GetKeysRequest) (*GetKeysResponse, error)
@@ -634,6 +658,9 @@ func (UnimplementedLogServiceServer) ReadMany(grpc.BidiStreamingServer[ReadManyR
 }
 func (UnimplementedLogServiceServer) Tail(*TailRequest, grpc.ServerStreamingServer[ReadResponse]) error {
 	return status.Error(codes.Unimplemented, "method Tail not implemented")
+}
+func (UnimplementedLogServiceServer) TailMany(grpc.BidiStreamingServer[TailManyRequest, TailManyResponse]) error {
+	return status.Error(codes.Unimplemented, "method TailMany not implemented")
 }
 func (UnimplementedLogServiceServer) GetKeys(context.Context, *GetKeysRequest) (*GetKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetKeys not implemented")
@@ -1046,6 +1073,13 @@ func _LogService_Tail_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type LogService_TailServer = grpc.ServerStreamingServer[ReadResponse]
 
+func _LogService_TailMany_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(LogServiceServer).TailMany(&grpc.GenericServerStream[TailManyRequest, TailManyResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LogService_TailManyServer = grpc.BidiStreamingServer[TailManyRequest, TailManyResponse]
+
 func _LogService_GetKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetKeysRequest)
 	if err := dec(in); err != nil {
@@ -1229,6 +1263,12 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Tail",
 			Handler:       _LogService_Tail_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "TailMany",
+			Handler:       _LogService_TailMany_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "ScanTable",

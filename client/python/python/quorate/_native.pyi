@@ -391,6 +391,7 @@ class Client:
         route: str | None,
         ack_level: Ack,
         zone: str,
+        pack_batches: bool,
     ) -> Self: ...
     @property
     def endpoints(self) -> list[str]: ...

@@ -3,6 +3,7 @@
 mod access;
 mod archive;
 mod mirror;
+mod packed;
 
 use std::ops::Range;
 

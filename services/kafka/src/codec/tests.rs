@@ -312,3 +312,42 @@ fn the_writer_starts_another_batch_where_the_format_requires_it() {
         assert_eq!(batches, expected, "{records:?}");
     }
 }
+
+#[test]
+fn a_compressed_batch_is_kept_unless_consumers_need_it_converted() {
+    let record = Record { key: Some(b"k".to_vec()), ..value(vec![b'a'; 2000]) };
+    let uncompressed = plain(&[record.clone(), record]);
+    let any = Rules::default();
+    assert_eq!(decoded(&uncompressed, any).unwrap().sent_bytes(), None);
+    for form in 1..FORMS {
+        let sent = compressed(&uncompressed, form);
+        let has_linked_blocks = form == 5;
+        let cases = [
+            (any, !has_linked_blocks),
+            (Rules { table: true, ..any }, false),
+            (Rules { log_append_time: true, ..any }, false),
+        ];
+        for (rules, is_kept) in cases {
+            let batch = decoded(&sent, rules).unwrap();
+            assert_eq!(batch.sent_bytes(), Some(sent.len() as u32));
+            let unpacked = batch.packed().map(|packed| packed.unpack().unwrap());
+            assert_eq!(unpacked.as_ref(), is_kept.then_some(batch.bytes()), "form {form}");
+        }
+    }
+}
+
+#[test]
+fn verbatim_batches_get_only_their_offsets_and_epochs() {
+    let uncompressed = plain(&[value(b"a".to_vec()), value(b"b".to_vec())]);
+    let stored = [compressed(&uncompressed, 1), compressed(&uncompressed, 6)];
+    let mut out = Vec::new();
+    write_verbatim(&mut out, &stored.concat(), 40, 3).unwrap();
+    let (first, second) = out.split_at(stored[0].len());
+    for (served, stored, offset) in [(first, &stored[0], 40), (second, &stored[1], 42)] {
+        let header = Header::of(served).unwrap();
+        assert_eq!((header.base_offset, header.leader_epoch), (offset, 3));
+        assert_eq!(served[CHECKSUM_AT..], stored[CHECKSUM_AT..]);
+    }
+    assert!(has_zstd(&out) && !has_zstd(first));
+    assert!(write_verbatim(&mut Vec::new(), &out[..out.len() - 1], 0, 0).is_err());
+}

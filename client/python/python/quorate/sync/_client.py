@@ -309,6 +309,7 @@ def connect(
     zone: str = "",
     other_sites: Iterable[Site] = (),
     wait_for_switch: bool = False,
+    pack_batches: bool = True,
 ) -> Client:
     """Returns a client of the cluster to which these nodes belong. It connects when the first call needs a node.
 
@@ -319,6 +320,7 @@ def connect(
     - `timeout`: how many seconds a call may take, with its retries
     - `route`: which replicas reads go to; by default, the leader if they are linearizable, else all in turn
     - `zone`: this program's zone, as named in the nodes' `zone` setting; the route `"nearest"` prefers it
+    - `pack_batches`: whether to compress large batches; otherwise the leader spends that processor time
     - `ack`: how many copies of an append there must be before it is answered; see `Client.with_ack`
     - `ca_file`: speaks TLS, and accepts only nodes with a certificate of these authorities
     - `certificate_file` and `key_file`, `token` or `token_file`: the caller's credentials
@@ -346,6 +348,6 @@ def connect(
     others = list(other_sites)
     if not all(isinstance(other, Site) for other in others):
         raise TypeError("other_sites is a list such as [quorate.Site('host:7101')]")
-    client = _native.Client(site, others, wait_for_switch, timeout, connect_timeout, route, ack, zone)
+    client = _native.Client(site, others, wait_for_switch, timeout, connect_timeout, route, ack, zone, pack_batches)
     _log.begin()
     return Client(client)

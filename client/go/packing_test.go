@@ -1,0 +1,108 @@
+package quorate
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+
+	pb "quorate/internal/quoratev1"
+)
+
+var compressible = bytes.Repeat([]byte(`{"paid":true}`), 1000)
+
+func TestOnlyLargeCompressibleBatchesOfLogsArePacked(t *testing.T) {
+	random := make([]byte, 100_000)
+	if _, err := rand.NewChaCha8([32]byte{}).Read(random); err != nil {
+		t.Fatal(err)
+	}
+	for _, batch := range [][]byte{compressible[:probeBytes-1], random, slices.Concat(compressible, random)} {
+		if pack(batch) != nil {
+			t.Errorf("%d bytes were packed", len(batch))
+		}
+	}
+	for _, conditions := range []*pb.AppendConditions{{Table: true}, {Keys: []*pb.KeyCondition{{}}}} {
+		if packedPart(&pb.AppendPart{Conditions: conditions}, compressible) != nil {
+			t.Errorf("a part with %v was packed", conditions)
+		}
+	}
+}
+
+func TestOnlyTheTrueSizeUnpacks(t *testing.T) {
+	packed := pack(compressible)
+	if plain, err := unpack(packed); err != nil || !bytes.Equal(plain, compressible) {
+		t.Fatal(len(plain), err)
+	}
+	for _, size := range []uint32{0, packed.PlainBytes - 1, packed.PlainBytes + 1, 1 << 31} {
+		packed.PlainBytes = size
+		if _, err := unpack(packed); err == nil {
+			t.Errorf("the size %d was accepted", size)
+		}
+	}
+}
+
+func TestTheGoldenFrameUnpacks(t *testing.T) {
+	read := func(name string) []byte {
+		content, err := os.ReadFile("../../packing/tests/golden/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return content
+	}
+	want := read("plain")
+	got, err := unpack(&pb.Packed{Packing: pb.Packing_PACKING_ZSTD, Bytes: read("libzstd.zstd"), PlainBytes: uint32(len(want))})
+	if err != nil || !bytes.Equal(got, want) {
+		t.Fatal(len(got), err)
+	}
+}
+
+func TestCallsArePackedOnlyWhileTheNodeAcceptsIt(t *testing.T) {
+	for disabled, want := range map[bool][]bool{
+		false: {false, true, true, false, false},
+		true:  {false, false, false, false},
+	} {
+		packer := &packer{disabled: disabled}
+		request := &pb.AppendRequest{Receipt: true, Part: &pb.AppendPart{Log: "a", Batch: compressible}}
+		var packed []bool
+		for _, accepts := range []bool{true, true, false, false} {
+			node := func(_ context.Context, _ string, request, answer any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+				sent := request.(*pb.AppendRequest)
+				if !sent.Receipt || sent.Part.Log != "a" || (sent.Part.Packed == nil) == (sent.Part.Batch == nil) {
+					t.Errorf("the node got %v", sent)
+				}
+				packed = append(packed, sent.Part.Packed != nil)
+				if sent.Part.Packed != nil && !accepts {
+					return status.Error(codes.InvalidArgument, "the append has no record")
+				}
+				answer.(*pb.AppendResponse).AcceptsPacked = accepts
+				return nil
+			}
+			if err := packer.intercept(t.Context(), "", request, &pb.AppendResponse{}, nil, node); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if !slices.Equal(packed, want) {
+			t.Errorf("disabled: %v, packed: %v", disabled, packed)
+		}
+	}
+}
+
+func TestAStreamPacksAfterAnAnswerThatAcceptsIt(t *testing.T) {
+	message := &appendMessage{&pb.AppendStreamRequest{Tag: 7}, &pb.AppendRequest{}, &pb.AppendPart{}, mem.SliceBuffer(compressible)}
+	var packer packer
+	if packer.forStream(message) != message {
+		t.Fatal("it was packed before any answer")
+	}
+	packer.observe(&pb.AppendResponse{AcceptsPacked: true})
+	sent := packer.forStream(message).(*pb.AppendStreamRequest)
+	if plain, err := unpack(sent.Append.Part.Packed); err != nil || sent.Tag != 7 || !bytes.Equal(plain, compressible) {
+		t.Fatal(sent.Tag, len(plain), err)
+	}
+}

@@ -1,0 +1,42 @@
+use quorate_packing::{MAX_PLAIN_BYTES, MIN_PACKED_BYTES, Packing, is_promising, kafka, pack};
+use rand::{RngCore, SeedableRng, rngs::StdRng};
+
+use crate::batches::*;
+
+#[test]
+fn stored_batches_unpack_to_the_same_bytes_in_every_release() {
+    assert_eq!(unpack(Packing::Zstd, FRAME, PLAIN.len()).unwrap(), PLAIN);
+    for batch in GOLDEN.into_iter().chain([JOINED]) {
+        assert_eq!(unpack(Packing::Kafka, batch, PLAIN.len()).unwrap(), PLAIN);
+    }
+}
+
+#[test]
+fn text_of_any_size_is_packed_and_comes_back() {
+    let text = PLAIN.repeat(MAX_PLAIN_BYTES / PLAIN.len() + 1);
+    for size in [MIN_PACKED_BYTES, 2 * MIN_PACKED_BYTES, 600_000, MAX_PLAIN_BYTES] {
+        let packed = pack(&text[..size]).unwrap();
+        assert!(packed.bytes.len() <= size / 2);
+        assert!(packed.unpack().unwrap() == text[..size], "{size}");
+    }
+    assert_eq!(pack(&text[..MIN_PACKED_BYTES - 1]), None);
+    assert_eq!(pack(&text[..=MAX_PLAIN_BYTES]), None);
+}
+
+#[test]
+fn a_batch_that_would_not_halve_stays_plain() {
+    let mut random = vec![0; 50_000];
+    StdRng::seed_from_u64(1).fill_bytes(&mut random);
+    assert!(!is_promising(&random));
+    let like_base64: Vec<u8> = random.iter().map(|byte| byte % 64).collect();
+    assert!(!is_promising(&like_base64));
+    let begins_well = [PLAIN, &random[..]].concat();
+    assert!(is_promising(&begins_well));
+    assert_eq!(pack(&begins_well), None);
+}
+
+#[test]
+fn records_may_be_longer_in_kafkas_format_than_in_the_plain_batch() {
+    let packed = kafka::sample(&vec![&b"a"[..]; 20_000], 0);
+    assert!(packed.unpack().unwrap() == b"\x0a\x05\x0a\x01a\x28\x00".repeat(20_000));
+}
