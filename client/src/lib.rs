@@ -99,7 +99,7 @@
 //! | `pipe` | single attempts in order, for programs that relay the batches of other producers |
 //! | `outbox` | staging on the local disk, and delivering later |
 //! | `stored`, `read_progress`, `feed` | what reads and tails share: batches, the next offset, the stream |
-//! | `reader`, `tailer` | reading to the end; following |
+//! | `reader`, `tailer`, `shared_tails` | reading to the end; following; many tails on one stream |
 //! | `cursors`, `consumer` | offsets that the cluster stores; working on records |
 //! | [`table`] | the latest record of each key |
 //! | [`topic`] | streams with several partitions |
