@@ -123,9 +123,9 @@ mod tests {
             let content = |watch: u64, at: usize| vec![watch as u8 * 100 + at as u8; batches[at].0];
             let mut recent = Recent::default();
             let now = Instant::now();
-            for at in 0..batches.len() {
+            for (at, (_, was_received)) in batches.iter().enumerate() {
                 let offsets = 2 * at as u64..2 * at as u64 + 2;
-                if batches[at].1 {
+                if *was_received {
                     recent.insert(0, offsets.clone(), content(0, at).into(), now);
                 }
                 recent.insert(1, offsets, content(1, at).into(), now);
