@@ -236,7 +236,8 @@ impl Store {
         (writes, outcomes): (Writes, Vec<Vec<Outcome>>),
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
-        let is_deferred = self.deferred.lock().try_add(items, &writes);
+        // A deferred batch is copied, so it could not stay in the Raft log.
+        let is_deferred = logged.is_empty() && self.deferred.lock().try_add(items, &writes);
         if !is_deferred {
             self.write_deferred(writer)?;
             self.write(&writes, logged, &mut writer.spans)

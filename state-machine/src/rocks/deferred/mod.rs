@@ -23,7 +23,6 @@ use super::{Store, StoreError, WRITE_OVERHEAD_BYTES, Writer, error};
 use crate::{
     apply::ApplyItem,
     keys::{BATCH, CHUNK, GROUP, Key, LOG, PRODUCER, STORED, STRETCH},
-    store::MIN_LOGGED_BYTES,
     view::{Write, Writes},
 };
 
@@ -42,8 +41,6 @@ const MAX_ROWS_OF_APPLY: usize = MAX_ROWS / 4;
 
 /// A larger batch costs more by its bytes than by its keys.
 const MAX_VALUE_BYTES: usize = 8 << 10;
-
-const _: () = assert!(MAX_VALUE_BYTES < MIN_LOGGED_BYTES, "pointers are never deferred");
 
 type Rows = BTreeMap<Key, Bytes>;
 
