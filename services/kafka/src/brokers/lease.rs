@@ -282,18 +282,16 @@ impl Brokers {
 
     /// Ends the lease of a gateway that has died. `false`: it had ended already.
     pub(super) async fn evict(&self, dead: &Broker) -> Result<bool, Error> {
-        let client = self.lease.client();
-        let cursor = client.cursor(LOG, &dead.id.to_string()).await?;
+        let cursor = self.lease.client().cursor(LOG, &dead.id.to_string()).await?;
         let is_listed = live_broker(&cursor).as_ref() == Some(dead);
         if is_listed && let Some(held) = cursor.claims.first() {
-            let release = Acknowledgement {
+            let held = Acknowledgement {
                 log: LOG.to_owned(),
                 cursor: cursor.name.clone(),
                 claim: held.claim,
-                release: true,
                 ..Acknowledgement::default()
             };
-            client.acknowledge(&release).await?;
+            self.release(held).await?;
         }
         self.list().await?;
         Ok(is_listed)
@@ -302,7 +300,15 @@ impl Brokers {
     /// Ends the lease, so that the other gateways take over without waiting for it.
     pub async fn leave(&self) -> Result<(), Error> {
         let Some((held, _)) = self.lease.held.lock().take() else { return Ok(()) };
-        self.lease.client().acknowledge(&Acknowledgement { release: true, ..held }).await.map(drop)
+        self.release(held).await
+    }
+
+    /// A gateway that stops and all of its neighbours may release its claim at the same time.
+    async fn release(&self, held: Acknowledgement) -> Result<(), Error> {
+        match self.lease.client().acknowledge(&Acknowledgement { release: true, ..held }).await {
+            Err(error) if error.kind() != ErrorKind::ClaimLost => Err(error),
+            _ => Ok(()),
+        }
     }
 }
 
