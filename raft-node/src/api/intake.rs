@@ -15,7 +15,7 @@ use quorate_state_machine::{
 };
 
 use super::{context::Context, errors::ApiError};
-use crate::{observe::metrics::Name, runtime, write::admission::Permit};
+use crate::{observe::metrics::Name, raft::group::Role, runtime, write::admission::Permit};
 
 /// Packing or unpacking this many plain bytes takes about a millisecond, which other calls should
 /// not wait for. For less, moving them to another thread costs too much.
@@ -28,6 +28,12 @@ const MAX_STORED_PER_SENT: usize = 32;
 /// Runs work that packs or unpacks `plain_bytes`, without delaying the other tasks of this thread.
 pub(super) fn run_codec<T>(plain_bytes: usize, work: impl FnOnce() -> T) -> T {
     if plain_bytes < LONG_WORK_BYTES { work() } else { runtime::in_place(work) }
+}
+
+/// The work of unpacking, for [`run_codec`]. A decoder can be slow on input that yields few bytes,
+/// so the packed size counts too.
+pub(super) fn unpacking_work(packed: &Packed) -> usize {
+    (packed.plain_bytes as usize).max(8 * packed.bytes.len())
 }
 
 /// Reserves memory for unpacking these batches. The caller keeps the permit while it has the
@@ -131,7 +137,7 @@ impl Intake<'_> {
         let plain_bytes = body.plain_len();
         let (mut batch, level) = match &body {
             Body::Plain(plain) => Batch::check(plain.clone(), crc32c)?,
-            Body::Packed(packed) => run_codec(plain_bytes, || {
+            Body::Packed(packed) => run_codec(unpacking_work(packed), || {
                 let plain = packed.unpack().map_err(invalid_packing)?;
                 Ok::<_, ApiError>(Batch::check(plain, crc32c)?)
             })?,
@@ -142,6 +148,7 @@ impl Intake<'_> {
         if is_candidate && self.has_level() && may_pack() {
             let packed = match body {
                 Body::Packed(packed) => Some(packed),
+                Body::Plain(_) if self.expects_refusal(plain_bytes) => None,
                 Body::Plain(plain) => run_codec(plain_bytes, || quorate_packing::pack(&plain)),
             };
             if let Some(packed) = packed {
@@ -159,6 +166,14 @@ impl Intake<'_> {
         self.context.metrics.add(Name::BatchBytes, "plain", plain_bytes as u64);
         self.context.metrics.add(Name::BatchBytes, "stored", stored_bytes as u64);
         Ok((batch.sent_as(sent_bytes.filter(|_| self.has_level())), level))
+    }
+
+    /// A follower or an overloaded node should not spend time on packing a batch that it refuses.
+    fn expects_refusal(self, plain_bytes: usize) -> bool {
+        let admission = &self.context.admission;
+        let replica = self.context.replicas.get(self.group);
+        admission.in_flight_bytes() + plain_bytes as u64 > admission.limit_bytes()
+            || !replica.is_ok_and(|replica| replica.group().role() == Role::Leader)
     }
 
     /// Whether all members of the group can store packed batches and sent sizes.

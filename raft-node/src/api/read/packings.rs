@@ -5,7 +5,7 @@ use quorate_packing::{Packed, Packing};
 use quorate_proto::v1 as wire;
 use quorate_state_machine::{batch::Body, read::StoredBatch, view::ViewError};
 
-use crate::api::intake::run_codec;
+use crate::api::intake::{run_codec, unpacking_work};
 
 /// The packings that a caller accepts.
 #[derive(Clone, Copy, Debug)]
@@ -32,11 +32,14 @@ impl Packings {
 
     /// The plain size of the batches that have to be unpacked for this caller.
     pub(super) fn bytes_to_unpack(self, batches: &[StoredBatch]) -> usize {
-        let sizes = batches.iter().map(|batch| match &batch.body {
-            Body::Packed(packed) if !self.accepts(packed) => packed.plain_bytes as usize,
-            _ => 0,
-        });
-        sizes.sum()
+        self.unaccepted(batches).map(|packed| packed.plain_bytes as usize).sum()
+    }
+
+    fn unaccepted(self, batches: &[StoredBatch]) -> impl Iterator<Item = &Packed> {
+        batches.iter().filter_map(move |batch| match &batch.body {
+            Body::Packed(packed) if !self.accepts(packed) => Some(packed),
+            _ => None,
+        })
     }
 
     /// Batches on the wire, without the range that a reader may see. Those that are unpacked are
@@ -45,7 +48,8 @@ impl Packings {
         self,
         batches: Vec<StoredBatch>,
     ) -> Result<Vec<wire::StoredBatch>, ViewError> {
-        run_codec(self.bytes_to_unpack(&batches), || {
+        let work: usize = self.unaccepted(&batches).map(unpacking_work).sum();
+        run_codec(work, || {
             let mut whole = Vec::with_capacity(batches.len());
             for batch in batches {
                 let mut sent = without_records(&batch);
