@@ -8,7 +8,7 @@ use super::{
     chunk::Chunk,
     log::{STEP_TIMEOUT, until},
     memory::{Memory, Share, settle},
-    slot::Slot,
+    slot::{Freshness, Slot},
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -34,7 +34,12 @@ struct Planned {
 /// Gets the records past `Slot::next`, in the order of the slots, until `requested_bytes` are reached.
 ///
 /// The first batch is taken whatever its size. So is each partition's first batch, if it fits into the answer.
-pub(super) async fn gather(call: &Call, slots: &mut [Slot], requested_bytes: usize) -> Gathered {
+pub(super) async fn gather(
+    call: &Call,
+    slots: &mut [Slot],
+    requested_bytes: usize,
+    freshness: Freshness,
+) -> Gathered {
     let memory = &call.gateway.fetcher.memory;
     let max_bytes = requested_bytes.min(memory.answer_bytes());
     let deadline = Instant::now() + STEP_TIMEOUT;
@@ -59,7 +64,7 @@ pub(super) async fn gather(call: &Call, slots: &mut [Slot], requested_bytes: usi
             let limit = slot.limit_within(requested_bytes);
             let Some(limit) = allowance(limit, planned, left, wave.is_empty()) else { break };
             let wait_until = (planned == 0).then_some(deadline);
-            let Some(plan) = plan(slot, limit, memory, wait_until).await else { break };
+            let Some(plan) = plan(slot, limit, freshness, memory, wait_until).await else { break };
             let Some(slot) = pending.next() else { break };
             planned += plan.share.num_permits();
             wave.push(async move {
@@ -102,11 +107,12 @@ pub(super) async fn gather(call: &Call, slots: &mut [Slot], requested_bytes: usi
 async fn plan(
     slot: &Slot,
     limit: usize,
+    freshness: Freshness,
     memory: &Memory,
     wait_until: Option<Instant>,
 ) -> Option<Planned> {
     let (_, watch) = slot.watched().expect("a partition with records is watched");
-    if let Some(chunk) = watch.kept(slot.next, limit)
+    if let Some(chunk) = watch.kept(slot.next, limit, freshness.must_ask)
         && let Some(share) = memory.try_reserve_for_kept(chunk.bytes())
     {
         return Some(Planned { kept: Some(chunk), limit, share });

@@ -67,19 +67,20 @@ async fn fill(call: &Call, session: &mut Session, request: &FetchRequest) {
     let deadline = began + max_wait;
     // A watch hears of an append a moment after the producer does. That must not hide it from a request that won't wait.
     let never_waits = max_wait.is_zero() || min_bytes == 0;
+    let freshness = Freshness { began, must_ask: never_waits };
     let mut is_due = never_waits;
     let mut counted = 0;
     loop {
         let topic_changes = call.gateway.topics.changes();
         session.activate(Basis { request_version: call.version, topic_changes }, never_waits);
         let slots = &mut session.active[..];
-        check(call, slots, Freshness { began, must_ask: never_waits }).await;
+        check(call, slots, freshness).await;
         is_due |= Instant::now() >= deadline || slots.iter().any(Slot::has_failed);
         if is_due {
             slots.iter_mut().for_each(|slot| slot.next = slot.offset);
         }
         let is_whole = slots.iter().all(|slot| slot.next == slot.offset);
-        let gathered = gather(call, slots, size(request.max_bytes)).await;
+        let gathered = gather(call, slots, size(request.max_bytes), freshness).await;
         counted += gathered.bytes;
         is_due |= counted >= min_bytes || gathered.is_full || slots.iter().any(Slot::has_failed);
         if is_due && is_whole {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, advance};
 use super::{
     log::{Bounds, Log},
     session::{Basis, Session},
-    sessions::{BUDGET_BYTES, KEPT_FOR, NO_SESSION, Sessions},
+    sessions::{CALLER_BYTES, KEPT_FOR, NO_SESSION, Sessions},
     watch::{TRUSTED_FOR, Watch},
 };
 use crate::{
@@ -84,9 +84,12 @@ async fn sessions_stay_within_their_budget_and_unused_ones_expire() {
     let opening = request(NO_SESSION, 0, 1000);
     let bytes = sessions.open(OWNER, &request(NO_SESSION, -1, 1000)).unwrap().session.bytes();
     let open = || serve(&sessions, OWNER, &opening).unwrap();
-    let ids: Vec<_> = (0..BUDGET_BYTES / bytes).map(|_| open()).collect();
+    let ids: Vec<_> = (0..CALLER_BYTES / bytes).map(|_| open()).collect();
     assert!(!ids.contains(&NO_SESSION));
     assert_eq!(open(), NO_SESSION);
+    let is_granted = |_: &usize| serve(&sessions, STRANGER, &opening) != Ok(NO_SESSION);
+    let granted_to_others = (0..ids.len()).take_while(is_granted).count();
+    assert!((1..ids.len() / 2).contains(&granted_to_others), "{granted_to_others}");
     assert_eq!(serve(&sessions, OWNER, &request(ids[0], 1, 3000)), Err(FetchSessionIdNotFound));
     assert_ne!(open(), NO_SESSION, "the session that outgrew the budget has ended");
 

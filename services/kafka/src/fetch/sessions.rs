@@ -17,7 +17,10 @@ pub(super) const NO_SESSION: i32 = 0;
 const OPENING_EPOCH: i32 = 0;
 const CLOSING_EPOCH: i32 = -1;
 
-pub(super) const BUDGET_BYTES: usize = 32 * MIB;
+const BUDGET_BYTES: usize = 32 * MIB;
+
+/// One caller must leave some of the budget to the others.
+pub(super) const CALLER_BYTES: usize = BUDGET_BYTES / 4 * 3;
 
 /// Kafka protects an unused session from eviction for equally long.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(120);
@@ -107,9 +110,19 @@ impl Table {
         Ok(session)
     }
 
+    fn has_capacity(&self, caller: u64, added_bytes: usize) -> bool {
+        let total = self.used_bytes + added_bytes;
+        if total <= CALLER_BYTES {
+            return true;
+        }
+        let own = self.entries.values().filter(|entry| entry.caller == caller);
+        let own_bytes: usize = own.map(|entry| entry.bytes).sum();
+        total <= BUDGET_BYTES && own_bytes + added_bytes <= CALLER_BYTES
+    }
+
     /// The id is random, so that a client from before a restart doesn't continue another one's session.
     fn insert(&mut self, caller: u64, bytes: usize) -> i32 {
-        if self.used_bytes + bytes > BUDGET_BYTES {
+        if !self.has_capacity(caller, bytes) {
             return NO_SESSION;
         }
         let mut id = NO_SESSION;
@@ -126,7 +139,7 @@ impl Table {
     fn resize(&mut self, caller: u64, id: i32, bytes: usize) -> Result<(), ResponseError> {
         let before = std::mem::replace(&mut self.find(caller, id)?.bytes, bytes);
         self.used_bytes = self.used_bytes - before + bytes;
-        if self.used_bytes > BUDGET_BYTES {
+        if bytes > before && !self.has_capacity(caller, 0) {
             self.remove(caller, id);
             return Err(ResponseError::FetchSessionIdNotFound);
         }

@@ -128,6 +128,8 @@ pub(super) struct Demand {
 
 struct State {
     bounds: Bounds,
+    /// The offset after the last batch that the tail has delivered.
+    delivered_to: u64,
     trusted_until: Instant,
     has_ended: bool,
     used: Instant,
@@ -169,6 +171,7 @@ impl Watch {
         let now = Instant::now();
         let state = State {
             bounds,
+            delivered_to: 0,
             trusted_until: now,
             has_ended: false,
             used: now,
@@ -221,7 +224,9 @@ impl Watch {
 
     /// Makes requests ask the cluster until the next proof.
     pub fn distrust(&self) {
-        self.state.lock().trusted_until = Instant::now();
+        let mut state = self.state.lock();
+        state.trusted_until = Instant::now();
+        state.notify();
     }
 
     fn end(&self) {
@@ -253,6 +258,7 @@ impl Watch {
     pub fn keep(&self, offsets: Range<u64>, batch: Bytes) {
         let end = offsets.end;
         self.recent.lock().insert(self.id, offsets, batch, Instant::now());
+        self.state.lock().delivered_to = end;
         self.observe(Bounds { end, ..Bounds::default() });
     }
 
@@ -266,8 +272,13 @@ impl Watch {
     }
 
     /// Records from memory. The request must have asked the cluster, unless the watch [vouches](Self::vouches_for).
-    pub fn kept(&self, from: u64, limit: usize) -> Option<Chunk> {
-        let bounds = self.bounds();
+    ///
+    /// A read can report an end that the tail hasn't reached yet. Only an `exact` request needs those records.
+    pub fn kept(&self, from: u64, limit: usize, exact: bool) -> Option<Chunk> {
+        let State { mut bounds, delivered_to, .. } = *self.state.lock();
+        if !exact {
+            bounds.end = bounds.end.min(delivered_to);
+        }
         let chunk = self.recent.lock().chunk(self.id, from, limit, bounds)?;
         self.state.lock().demand.bytes_from_memory += chunk.bytes();
         Some(chunk)
@@ -322,6 +333,9 @@ mod tests {
         watch.observe(bounds(0, 9));
         assert!(news.take().is_empty());
         let _waiting = subscribe(9);
+        watch.distrust();
+        assert_eq!(news.take().len(), 1);
+        let _waiting = subscribe(9);
         watch.end();
         assert_eq!(news.take().len(), 1);
         assert!(!watch.vouches_for(9, Instant::now()));
@@ -341,6 +355,15 @@ mod tests {
         assert!(!watch.is_wanted());
     }
 
+    #[test]
+    fn memory_still_answers_after_a_read_has_overtaken_the_tail() {
+        let watch = trusted(bounds(0, 0));
+        watch.keep(0..2, Bytes::from_static(b"batch"));
+        watch.observe(bounds(0, 3));
+        assert_eq!(watch.kept(0, 100, false).map(|chunk| chunk.next), Some(2));
+        assert!(watch.kept(0, 100, true).is_none());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_batch_that_has_waited_needs_a_new_authorization() {
         let watch = trusted(bounds(0, 0));
@@ -349,8 +372,8 @@ mod tests {
         advance(IN_FLIGHT_FOR).await;
         assert!(watch.vouches_for(0, began), "it arrived during this request");
         assert!(!watch.vouches_for(0, Instant::now()));
-        assert!(watch.kept(0, 1).is_some());
+        assert!(watch.kept(0, 1, false).is_some());
         watch.observe(bounds(1, 2));
-        assert!(watch.kept(0, 1).is_none(), "its first record was deleted");
+        assert!(watch.kept(0, 1, false).is_none(), "its first record was deleted");
     }
 }
