@@ -67,7 +67,9 @@ fn candidates(context: &Context, group: &Group, leader: NodeId, zones: &[String]
     let disk = &context.disk;
     let is_unfit = disk.reserve.is_full() || !disk.builds.disks.own().accepts_hand_over();
     let mut voters = group.vitals().voters;
-    voters.retain(|voter| *voter != leader);
+    // An unfit node also waits for the leader's unused turn, which puts it after the last turn in
+    // the others' order.
+    voters.retain(|voter| *voter != leader || is_unfit);
     in_turns(group.id, voters, |voter| {
         // A node demotes only itself. Two nodes that demoted each other would both claim a tie.
         if voter == context.node_id && is_unfit {

@@ -103,11 +103,17 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         let (state, mut batching) = (self.state.clone(), ApplyBatching::default());
         let suspicion = self.suspicion.clone();
         let held = requests.then(move |mut request| {
-            suspicion.heard_entries(Term(request.vote.leader_id.term));
+            let term = Term(request.vote.leader_id.term);
+            suspicion.heard_entries(term);
+            let after_death = suspicion.is_gone(term).then(|| suspicion.clone());
             let has_readers = state.upgrade().is_some_and(|state| state.has_waiting_readers());
             batching.filter(&mut request, has_readers, runtime::now());
             let reserve = reserve.clone();
             async move {
+                // A log that grew between a pre-vote and the vote would make the election fail.
+                if let Some(suspicion) = after_death {
+                    Box::pin(suspicion.hold()).await;
+                }
                 if !request.entries.is_empty() {
                     reserve.space_for_entries(payload_bytes(&request)).await;
                 }
