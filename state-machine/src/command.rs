@@ -277,7 +277,7 @@ impl Command {
     }
 
     /// Visits the batches that may be packed.
-    pub(crate) fn visit_bodies(&self, visit: &mut dyn FnMut(&Body)) {
+    fn visit_bodies(&self, visit: &mut dyn FnMut(&Body)) {
         match self {
             Self::Append(parts) | Self::Step { parts, .. } => {
                 parts.iter().for_each(|part| visit(&part.batch.body));

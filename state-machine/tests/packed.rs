@@ -207,6 +207,12 @@ fn damage_is_found_and_a_plain_batch_from_an_archive_gets_the_same_key() {
         assert_eq!(reader.stored_sums(log, &archived), Some(sums));
         let repaired = StoredRow::of_batch(log, sums, &archived);
         assert_eq!(repaired.key, row.key);
+        assert_eq!(reader.has_other_savings(&repaired), Ok(false));
+        let without_size = StoredBatch { sent_bytes: None, ..archived.clone() };
+        assert_eq!(
+            reader.has_other_savings(&StoredRow::of_batch(log, sums, &without_size)),
+            Ok(true)
+        );
         assert_eq!(repaired.batch(log, from), Ok(archived));
     }
 }

@@ -182,16 +182,10 @@ impl<'a> Sources<'a> {
         let lacking = self.unreadable_from(range).unwrap_or(first);
         let batch = self.repair.archived(target, &lacking).await?;
         let own = self.own.as_ref().filter(|own| own.applied().unwrap_or_default().index >= cut);
-        let sums = runtime::in_place(|| {
-            let computed = target.sums_before(range.log, batch.first_offset)?;
-            // An archiver of version 0.8.0 drops the sent sizes, which the stored key includes.
-            let stored = target
-                .stored_sums(range.log, &batch)
-                .or_else(|| own?.stored_sums(range.log, &batch));
-            Ok::<_, RepairError>(stored.unwrap_or(computed))
-        })?;
+        let states: Vec<&ReadView> = own.map(|own| &**own).into_iter().chain([target]).collect();
+        let row = runtime::in_place(|| archived_row(range.log, &batch, target, &states))?;
         self.used.insert("the archive".to_owned());
-        Ok(vec![StoredRow::of_batch(range.log, sums, &batch)])
+        Ok(vec![row])
     }
 
     /// The records at the start of `range` that this replica is known to be unable to read.
@@ -238,6 +232,28 @@ impl Repair {
         }
         Ok(StoredRow::of_batch(range.log, Sums::default(), &batch).batch(range.log, offset)?)
     }
+}
+
+/// The row in `target` for a batch from an archive. Its key must be the same on all replicas, but
+/// depends on sent sizes, which an archiver of version 0.8.0 drops. So the key is taken from one of
+/// the `states` if possible, and otherwise compared with what they know.
+fn archived_row(
+    log: Incarnation,
+    batch: &StoredBatch,
+    target: &ReadView,
+    states: &[&ReadView],
+) -> Result<StoredRow, RepairError> {
+    let computed = target.sums_before(log, batch.first_offset)?;
+    if let Some(stored) = states.iter().find_map(|state| state.stored_sums(log, batch)) {
+        return Ok(StoredRow::of_batch(log, stored, batch));
+    }
+    let row = StoredRow::of_batch(log, computed, batch);
+    // If the next key is damaged too, the last batch of the damage shows any difference.
+    if states.iter().any(|state| matches!(state.has_other_savings(&row), Ok(true))) {
+        let why = "an archiver of version 0.8.0 has left out the sizes of compressed batches";
+        return Err(RepairError::Archive(why.to_owned()));
+    }
+    Ok(row)
 }
 
 /// A batch from an archive, which has only plain ones. `None` if its producer's id is invalid.

@@ -6,7 +6,7 @@ use super::{HEADER_BYTES, TENURE_BYTES, version};
 use crate::{
     clock::Tenure,
     codec::{Input, Malformed},
-    command::{APPEND, CommandView, RETAIN, inner},
+    command::{APPEND, Append, CommandView, RETAIN, inner},
     split::commands::DIVIDE,
     store::{MIN_LOGGED_BYTES, MIN_LOGGED_PACKED_BYTES},
     types::{Term, TimestampMs},
@@ -103,13 +103,9 @@ impl EntryView {
             if content.len() >= MIN_LOGGED_BYTES {
                 return true;
             }
-            // Apply refuses a command that can't be decoded, so that one stores nothing.
-            let Ok(command) = CommandView::decode(&self.bytes, content) else { continue };
-            command.to_command().visit_bodies(&mut |body| {
-                if body.as_plain().is_none() {
-                    packed_bytes += body.stored_len();
-                }
-            });
+            if Append::is_packed(inner(content)) {
+                packed_bytes += content.len();
+            }
             if packed_bytes >= MIN_LOGGED_BYTES {
                 return true;
             }

@@ -60,9 +60,7 @@ impl<V: View> Reader<V> {
             let key = key_at(next)?;
             Sums::before(&key) == sums && key.timestamp >= time
         } else {
-            let totals =
-                Sums { plain_bytes: log.total_bytes, saved_bytes: log.savings.total_bytes };
-            next == log.next_offset && sums == totals && time <= self.log_time()
+            next == log.next_offset && sums == Sums::of_all(&log) && time <= self.log_time()
         };
         let is_complete = next >= range.offsets.end;
         if is_explained && is_complete && fits_the_rest { Ok(rows) } else { Err(unfit()) }

@@ -26,11 +26,15 @@ const ROW_WEIGHT: usize = 256;
 /// The sums over all earlier batches that the key of a batch has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sums {
-    pub(super) plain_bytes: u64,
-    pub(super) saved_bytes: u64,
+    plain_bytes: u64,
+    saved_bytes: u64,
 }
 
 impl Sums {
+    pub(super) fn of_all(log: &LogMeta) -> Self {
+        Self { plain_bytes: log.total_bytes, saved_bytes: log.savings.total_bytes }
+    }
+
     pub(super) fn before(key: &BatchKey) -> Self {
         Self { plain_bytes: key.bytes_before, saved_bytes: key.saved_before }
     }
@@ -285,6 +289,22 @@ impl<V: View> Reader<V> {
         let is_same =
             key.last_offset.0 + 1 == batch.next_offset().0 && key.timestamp == batch.timestamp;
         is_same.then(|| Sums::before(&key))
+    }
+
+    /// Whether the next key, or the log's row, shows other savings up to the end of this batch.
+    pub fn has_other_savings(&self, row: &StoredRow) -> Result<bool, ViewError> {
+        let log = row.batch_key()?.incarnation;
+        let from = keys::batches_from(log, row.next_offset()?);
+        let next = self.view.first_key(&from, &keys::after_incarnation(BATCH, log))?;
+        let known = match (next, self.stored_log(log)?) {
+            (Some(key), _) => {
+                Sums::before(&BatchKey::parse(&key).map_err(ViewError::damaged("a batch's key"))?)
+            }
+            (None, Some(meta)) => Sums::of_all(&meta),
+            (None, None) => return Ok(false),
+        };
+        let after = row.sums_after()?;
+        Ok(known.plain_bytes == after.plain_bytes && known != after)
     }
 
     /// The sums for the batch that begins at `first`, without reading that batch or its key.

@@ -76,8 +76,7 @@ impl Pointer {
     #[must_use]
     pub fn is_worthwhile(part: &[u8]) -> bool {
         part.len() >= MIN_LOGGED_BYTES
-            || part.len() >= MIN_LOGGED_PACKED_BYTES
-                && PartHeader::parse(part).is_ok_and(|(header, _)| header.packed.is_some())
+            || part.len() >= MIN_LOGGED_PACKED_BYTES && PartHeader::is_packed(part)
     }
 
     /// The position after the batch.

@@ -239,7 +239,7 @@ impl LogMeta {
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(80);
+        let mut out = Vec::with_capacity(128);
         self.encode_to(&mut out);
         out
     }
