@@ -1,6 +1,6 @@
 //! `Tail`: the records that a log has, then the new ones as they are applied.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use quorate_proto::v1::{
     self as wire, Consistency, ReadHeader, ReadResponse, TailRequest, read_from::From,
@@ -196,10 +196,12 @@ impl Tail {
         // It is older than `following`; the next view shows what was applied in between.
         let mut view_again = true;
         let mut last_header = runtime::now();
+        let mut reported_start = log.start_offset;
         let mut changes = following.head().changes;
         loop {
             if header_due {
                 last_header = self.outlet.interval_start(self.interval);
+                reported_start = log.start_offset;
             }
             let mut then = if cursor.next < log.start_offset && !self.request.offsets_only {
                 let part = (&mut archived, &mut cursor);
@@ -210,6 +212,10 @@ impl Tail {
                 drop(view);
                 then
             };
+            // A caller that keeps records in memory has to learn of a trim.
+            if then.is_none() && self.outlet.is_shared() && log.start_offset != reported_start {
+                then = Some(Then::View { header_due: true });
+            }
             if then.is_none() && !view_again {
                 then = Some(
                     self.follow(&log, &mut following, &mut cursor, changes, last_header).await?,
@@ -225,9 +231,7 @@ impl Tail {
                 return Ok(());
             }
             // Before the view is taken, so that later changes end the next wait.
-            let earlier_changes = std::mem::replace(&mut changes, following.head().changes);
-            // A caller that keeps records in memory has to learn of a trim.
-            header_due |= self.outlet.is_shared() && changes != earlier_changes;
+            changes = following.head().changes;
             let consistency = match header_due {
                 true => self.consistency.clone(),
                 false => Some(any()),
@@ -359,21 +363,32 @@ impl Tail {
         changes: u64,
         last_header: runtime::Instant,
     ) -> Result<Then, ApiError> {
+        let next_check = || {
+            runtime::sleep(self.interval.saturating_sub(last_header.elapsed()).min(RULES_CHECKED))
+        };
+        // These outlast a batch, so that they are not registered again for each one.
+        let mut check = pin!(next_check());
+        let mut rules_changed = pin!(self.context.access.rules_changed());
+        let mut closed = pin!(self.outlet.closed());
+        let mut stopped = pin!(self.context.stop.cancelled());
         loop {
-            let quiet = self.interval.saturating_sub(last_header.elapsed());
             tokio::select! {
                 biased;
                 () = following.moved() => {}
                 // A gateway serves the records that it has received for as long as the tail lasts.
-                () = self.context.access.rules_changed() => self.check_running()?,
-                () = runtime::sleep(quiet.min(RULES_CHECKED)) => {
+                () = &mut rules_changed => {
+                    rules_changed.set(self.context.access.rules_changed());
+                    self.check_running()?;
+                }
+                () = &mut check => {
+                    check.set(next_check());
                     self.check_running()?;
                     if self.header_due(last_header) {
                         return Ok(Then::View { header_due: true });
                     }
                 }
-                () = self.outlet.closed() => return Ok(Then::End),
-                () = self.context.stop.cancelled() => return Err(ApiError::shutting_down()),
+                () = &mut closed => return Ok(Then::End),
+                () = &mut stopped => return Err(ApiError::shutting_down()),
             }
             let head = following.head();
             if head.changes != changes {
