@@ -19,9 +19,9 @@ import (
 
 // The thresholds are explained in packing/src/packed.rs.
 const (
-	// Smaller batches stay plain. Of larger ones, this much is tried first.
-	probeBytes          = 4 << 10
-	maxProbeResultBytes = probeBytes * 7 / 10
+	// Smaller batches stay plain. Of larger ones, this much is examined first.
+	probeBytes     = 4 << 10
+	minRepetitions = probeBytes / 8
 	// A probe counts as random if 256 samples have more distinct values.
 	maxDistinctBytes = 140
 	sampleStride     = 15
@@ -52,10 +52,7 @@ var zstdDecoder = sync.OnceValue(func() *zstd.Decoder {
 
 // Compresses a batch. Returns nil unless that at least halves it.
 func pack(plain []byte) *pb.Packed {
-	if len(plain) < probeBytes || looksRandom(plain) {
-		return nil
-	}
-	if len(plain) >= 2*probeBytes && len(zstdEncoder().EncodeAll(plain[:probeBytes], nil)) > maxProbeResultBytes {
+	if len(plain) < probeBytes || looksRandom(plain) || !isRepetitive(plain[:probeBytes]) {
 		return nil
 	}
 	frame := zstdEncoder().EncodeAll(plain, make([]byte, 0, len(plain)/4))
@@ -63,6 +60,26 @@ func pack(plain []byte) *pb.Packed {
 		return nil
 	}
 	return &pb.Packed{Packing: pb.Packing_PACKING_ZSTD, Bytes: frame, Crc32C: checksum(frame), PlainBytes: uint32(len(plain))}
+}
+
+// Counts the strings of six bytes that have occurred before, by their hashes.
+func isRepetitive(probe []byte) bool {
+	const slotBits, goldenRatio = 12, 0x9e3779b97f4a7c15
+	var seen [1 << slotBits]uint16
+	var latest uint64
+	repetitions := 0
+	for _, next := range probe {
+		latest = latest<<8 | uint64(next)
+		hash := (latest << 16) * goldenRatio
+		slot, fingerprint := &seen[hash>>(64-slotBits)], uint16(hash>>32)
+		if *slot == fingerprint {
+			if repetitions++; repetitions == minRepetitions {
+				return true
+			}
+		}
+		*slot = fingerprint
+	}
+	return false
 }
 
 func looksRandom(probe []byte) bool {

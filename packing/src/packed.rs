@@ -10,11 +10,12 @@ pub const MAX_PLAIN_BYTES: usize = 4 << 20;
 /// [`pack`] leaves smaller batches plain.
 pub const MIN_PACKED_BYTES: usize = 4 << 10;
 
-/// This much of a batch is compressed first, so that random data costs little.
+/// This much of a batch is examined first, so that random data costs little.
 const PROBE_BYTES: usize = 4 << 10;
 
-/// A short text has fewer repetitions than a long one, so the probe need not shrink to half.
-const MAX_PROBE_RESULT_BYTES: usize = PROBE_BYTES * 7 / 10;
+/// Random letters and digits shrink too, but not to half. That takes repeated strings: at least this many positions of
+/// the probe must begin one. The framing of records of 100 bytes accounts for fewer.
+const MIN_REPETITIONS: usize = PROBE_BYTES / 8;
 
 /// Of 256 random bytes, 162 are distinct on average, with a standard deviation of 5. Text has fewer than 100.
 const MAX_DISTINCT_BYTES: usize = 140;
@@ -112,10 +113,29 @@ pub fn is_promising(plain: &[u8]) -> bool {
         return false;
     }
     let probe = &plain[..PROBE_BYTES];
-    if looks_random(probe) {
-        return false;
+    !looks_random(probe) && is_repetitive(probe)
+}
+
+/// Counts the strings of six bytes that have occurred before, by their hashes.
+fn is_repetitive(probe: &[u8]) -> bool {
+    const SLOT_BITS: u32 = 12;
+    const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
+    let mut seen = [0_u16; 1 << SLOT_BITS];
+    let mut latest = 0_u64;
+    let mut repetitions = 0;
+    for byte in probe {
+        latest = (latest << 8) | u64::from(*byte);
+        let hash = (latest << 16).wrapping_mul(GOLDEN_RATIO);
+        let slot = &mut seen[(hash >> (u64::BITS - SLOT_BITS)) as usize];
+        let fingerprint = (hash >> 32) as u16;
+        repetitions += usize::from(*slot == fingerprint);
+        *slot = fingerprint;
+        if repetitions == MIN_REPETITIONS {
+            return true;
+        }
     }
-    plain.len() < 2 * PROBE_BYTES || zstd::compress(probe, MAX_PROBE_RESULT_BYTES).is_some()
+    false
 }
 
 fn looks_random(probe: &[u8]) -> bool {

@@ -28,8 +28,10 @@ fn a_batch_that_would_not_halve_stays_plain() {
     let mut random = vec![0; 50_000];
     StdRng::seed_from_u64(1).fill_bytes(&mut random);
     assert!(!is_promising(&random));
-    let like_base64: Vec<u8> = random.iter().map(|byte| byte % 64).collect();
-    assert!(!is_promising(&like_base64));
+    for symbols in [16, 26, 64] {
+        let letters: Vec<u8> = random.iter().map(|byte| byte % symbols).collect();
+        assert!(!is_promising(&letters), "{symbols}");
+    }
     let begins_well = [PLAIN, &random[..]].concat();
     assert!(is_promising(&begins_well));
     assert_eq!(pack(&begins_well), None);
