@@ -106,3 +106,16 @@ func TestAStreamPacksAfterAnAnswerThatAcceptsIt(t *testing.T) {
 		t.Fatal(sent.Tag, len(plain), err)
 	}
 }
+
+func TestAReaderThatCannotUnpackABatchRetriesWithoutPackings(t *testing.T) {
+	var progress progress
+	if len(progress.packings()) == 0 {
+		t.Fatal("it asks for no packing")
+	}
+	packed := pack(compressible)
+	packed.Bytes = packed.Bytes[1:]
+	progress.push([]*pb.StoredBatch{{Count: 1, Packed: packed}})
+	if _, err := progress.pop(); err == nil || !err.Retryable || progress.packings() != nil {
+		t.Fatal(err, progress.packings())
+	}
+}

@@ -68,6 +68,16 @@ type progress struct {
 	received []*pb.StoredBatch
 	// The records of the last popped batch. The next one reuses the slice, but not the bytes that it points to.
 	decoded []ReadRecord
+	// A batch could not be unpacked. The nodes' decoder accepts some malformed frames that this client's refuses.
+	needsPlain bool
+}
+
+// The packings to ask for on the next stream.
+func (p *progress) packings() []pb.Packing {
+	if p.needsPlain {
+		return nil
+	}
+	return acceptedPackings
 }
 
 // Records that were received together, and the size of the whole batch.
@@ -102,6 +112,7 @@ func (p *progress) take(stored *pb.StoredBatch) (readBatch, *Error) {
 	if stored.Packed != nil {
 		plain, err := unpack(stored.Packed)
 		if err != nil {
+			p.needsPlain = true
 			return readBatch{}, newError(ErrCorrupt, "the batch at offset %d can't be unpacked: %v", first, err)
 		}
 		stored.Batch, stored.Packed = plain, nil

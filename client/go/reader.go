@@ -68,7 +68,7 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 		MaxRecords:  options.MaxRecords,
 		MaxBytes:    options.MaxBytes,
 		Incarnation: optional(options.Incarnation),
-		Packings:    acceptedPackings,
+		Packings:    r.progress.packings(),
 	}
 	first, err := withinSession(ctx, options.session, log, options.Consistency,
 		func(required Consistency) (*pb.ReadResponse, *pb.ReadHeader, *Error) {
@@ -248,6 +248,6 @@ func (r *Reader) rest() streamRequest {
 		MaxBytes:    r.bytesLeft,
 		Consistency: consistency.toWire(),
 		Incarnation: optional(r.header.Incarnation),
-		Packings:    acceptedPackings,
+		Packings:    r.progress.packings(),
 	})
 }

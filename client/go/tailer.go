@@ -281,6 +281,6 @@ func (t *Tailer) rest() streamRequest {
 		Incarnation:      optional(t.header.Incarnation),
 		HeaderIntervalMs: t.request.HeaderIntervalMs,
 		Filter:           t.request.Filter,
-		Packings:         acceptedPackings,
+		Packings:         t.progress.packings(),
 	})
 }

@@ -52,11 +52,18 @@ pub(crate) struct ReadProgress {
     next: Option<u64>,
     received: VecDeque<wire::StoredBatch>,
     verify: bool,
+    needs_plain: bool,
 }
 
 impl ReadProgress {
     pub(crate) fn new(next: Option<u64>, verify: bool) -> Self {
-        Self { next, received: VecDeque::new(), verify }
+        Self { next, received: VecDeque::new(), verify, needs_plain: false }
+    }
+
+    /// Whether a packed batch was unreadable, so that the next stream should leave unpacking to the node. Builds of
+    /// zstd differ in which malformed frames they accept.
+    pub(crate) fn needs_plain(&self) -> bool {
+        self.needs_plain
     }
 
     /// The next offset. `None` until the first batch, if the read started at a timestamp.
@@ -86,7 +93,10 @@ impl ReadProgress {
 
     fn try_pop(&mut self) -> Result<Option<ReadBatch>> {
         while let Some(batch) = self.received.pop_front() {
-            let mut batch = ReadBatch::from_wire(batch, self.verify)?;
+            let is_packed = batch.packed.is_some();
+            let read = ReadBatch::from_wire(batch, self.verify);
+            self.needs_plain |= is_packed && read.is_err();
+            let mut batch = read?;
             let offsets = batch.offsets();
             let next = self.next.unwrap_or(offsets.start);
             if offsets.end <= next {
@@ -152,6 +162,16 @@ mod tests {
         progress.push(vec![stored(7..9)]);
         assert_eq!(drain(&mut progress).unwrap(), vec![7..9]);
         assert_eq!(progress.next_offset(), Some(9));
+    }
+
+    #[test]
+    fn after_an_unreadable_packed_batch_plain_ones_are_needed() {
+        let mut progress = ReadProgress::new(Some(0), true);
+        assert!(!progress.needs_plain());
+        let packed = Some(wire::Packed::default());
+        progress.push(vec![wire::StoredBatch { packed, ..stored(0..1) }]);
+        assert!(progress.pop().unwrap_err().is_retryable());
+        assert!(progress.needs_plain());
     }
 
     #[test]

@@ -322,7 +322,11 @@ impl Reader {
                             .to_wire(),
                     ),
                     incarnation: Some(header.incarnation),
-                    packings: packings(keep_kafka_batches),
+                    packings: if progress.needs_plain() {
+                        Vec::new()
+                    } else {
+                        packings(keep_kafka_batches)
+                    },
                 })
             };
             match feed.next(rest).await? {

@@ -440,6 +440,9 @@ impl Tailer {
                 if let Some(next) = progress.next_offset() {
                     request.from = Start::Offset(next).to_wire();
                 }
+                if progress.needs_plain() {
+                    request.packings.clear();
+                }
                 // Never go back to an earlier state.
                 let required = consistency.clone().at_least(reached.clone());
                 request.consistency = Some(required.to_wire());

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -70,6 +71,13 @@ func compare(decompressor kgo.Decompressor, batch, want []byte) error {
 	return nil
 }
 
+// Nodes validate zstd with libzstd, which does not always check where an entropy-coded stream ends. franz-go's decoder
+// does, and then returns no records (docs/adr/0031).
+func isStricterZstd(batch []byte, err error) bool {
+	const codecAt, zstd = 22, 4
+	return err != nil && batch[codecAt] == zstd && strings.HasPrefix(err.Error(), "unable to decompress batch")
+}
+
 func main() {
 	rest, err := os.ReadFile(os.Args[1])
 	if err != nil {
@@ -81,15 +89,18 @@ func main() {
 		return content
 	}
 	decompressor := kgo.DefaultDecompressor()
-	batches, failures := 0, 0
+	batches, failures, refused := 0, 0, 0
 	for ; len(rest) > 0; batches++ {
-		if err := compare(decompressor, next(), next()); err != nil {
+		batch := next()
+		if err := compare(decompressor, batch, next()); isStricterZstd(batch, err) {
+			refused++
+		} else if err != nil {
 			fmt.Printf("batch %d: %v\n", batches, err)
 			failures++
 		}
 	}
-	fmt.Printf("franz-go: %d of %d batches differ\n", failures, batches)
-	if failures > 0 || batches == 0 {
+	fmt.Printf("franz-go: %d of %d batches differ, and %d zstd frames are refused\n", failures, batches, refused)
+	if failures > 0 || refused > batches/200 || batches == 0 {
 		os.Exit(1)
 	}
 }
