@@ -319,33 +319,51 @@ fn a_worker_gets_the_records_that_expire_after_its_claim_but_no_older_ones() {
 
 #[test]
 fn damaged_batches_are_repaired_from_the_archive() {
+    repair_from_the_archive(0);
+}
+
+#[test]
+fn damaged_packed_batches_are_repaired_from_the_archive() {
+    repair_from_the_archive(20_000);
+}
+
+/// Each record has so many spaces, and then random bytes, which packing leaves as they are.
+fn repair_from_the_archive(spaces: usize) {
     let mut log = Archived::start();
     // The first three batches are blobs, and the others stay in a segment.
-    log.append(0..15, 1_000);
-    log.append(15..30, 10_000);
+    let sizes = [[1_000; 15], [10_000; 15]].concat();
+    let noise: Vec<Vec<u8>> =
+        sizes.into_iter().map(|bytes| (0..bytes).map(|_| rand::random::<u8>()).collect()).collect();
+    for batch in noise.chunks(BATCH as usize) {
+        let records = batch.iter().map(|noise| [vec![b' '; spaces], noise.clone()].concat());
+        log.wait(log.client.append("l", records)).expect("an append");
+    }
     log.archive();
-    let records = log.run("read l");
+    let records = log.cluster.ok_bytes(&["read", "l"]);
     log.cluster.stop_node(1);
     for entry in fs::read_dir(log.cluster.path("node1/groups/0/state-1")).expect("the state") {
         let path = entry.expect("an entry").path();
         let mut bytes = fs::read(&path).expect("a file");
         let record = match path.extension().and_then(|extension| extension.to_str()) {
-            Some("blob") => b"7       ",
-            Some("seg") => b"22      ",
+            Some("blob") => &noise[7][500..516],
+            Some("seg") => &noise[22][500..516],
             _ => continue,
         };
         if let Some(at) = bytes.windows(record.len()).position(|there| there == record) {
-            bytes[at] = b'?';
+            bytes[at] ^= 1;
             fs::write(&path, bytes).expect("a write");
         }
     }
     log.cluster.start_node(1);
     log.cluster.wait("the node is up", |c| c.quorate(&["log", "describe", "l"]).status.success());
-    assert!(log.run("read l") == records, "the reader gets the records from the archive");
+    assert!(
+        log.cluster.ok_bytes(&["read", "l"]) == records,
+        "the reader gets the records from the archive"
+    );
     log.cluster.wait("a repair", |c| c.quorate(&["verify", "--deep"]).status.success());
     log.cluster.wait("its alarm", |c| {
         text(&c.quorate(&["status"]).stdout).contains("copied from the archive")
     });
     fs::remove_dir_all(&log.folder).expect("the archive");
-    assert!(log.run("read l") == records, "the node has the records again");
+    assert!(log.cluster.ok_bytes(&["read", "l"]) == records, "the node has the records again");
 }
