@@ -163,8 +163,8 @@ async fn small_batches_do_not_overtake_those_that_take_long_to_unpack() {
 
 #[tokio::test]
 async fn admission_counts_plain_bytes() {
-    let settings =
-        "[raft]\nelection_min_ms = 30000\nelection_max_ms = 40000\n[limits]\ninflight_mb = 5\n";
+    let settings = "[raft]\nelection_min_ms = 30000\nelection_max_ms = 40000\n\
+         [limits]\ninflight_mb = 5\nmax_request_mb = 5\n";
     let (cluster, logs) = start(3, settings).await;
     let leader = cluster.leader().await;
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
@@ -191,7 +191,6 @@ async fn admission_counts_plain_bytes() {
 #[tokio::test]
 async fn permissions_and_quotas_apply_as_to_the_plain_batch() {
     let (cluster, leader) = closed("").await;
-    await_level(&cluster, leader).await;
     let rules = [("append", "orders/*"), ("read", "prices")];
     let billing = Principal { bytes_per_s: Some(5_000), ..principal("billing", &rules) };
     change(&cluster, leader, "root", vec![billing], &[]).await.unwrap();
