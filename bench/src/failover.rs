@@ -230,7 +230,13 @@ impl Stream {
         self.stop.store(true, Ordering::Relaxed);
         let ended = self.task.await;
         ended.map_err(|e| Failure::refused(format!("the load generator failed: {e}")))?;
-        Ok((self.sent.load(Ordering::Relaxed), self.acked.load(Ordering::Relaxed)))
+        // The last append was sent a moment ago, and has not failed.
+        let sent = self.sent.load(Ordering::Relaxed);
+        let end = Instant::now() + RECOVERED;
+        while self.acked.load(Ordering::Relaxed) < sent && Instant::now() < end {
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+        Ok((sent, self.acked.load(Ordering::Relaxed)))
     }
 }
 
