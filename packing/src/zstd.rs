@@ -58,6 +58,12 @@ pub(crate) fn decompress_regular(frame: &[u8], out: &mut [u8]) -> Result<usize, 
     let most = most_content(Input(frame))?;
     let supported = window_bytes(frame).is_none_or(|window| window <= MAX_WINDOW_BYTES);
     require(supported, "a zstd window has at most 8 MiB")?;
+    // The gateway tries a small buffer first, and the library would fill it before it fails.
+    if let Ok(Some(stated)) = zstd_safe::get_frame_content_size(frame)
+        && stated > out.len() as u64
+    {
+        return Err(UnpackError::TooLarge { limit: out.len() });
+    }
     let length = decompress(frame, out)?;
     require(length <= most, "a zstd block has at most 128 KiB")?;
     Ok(length)

@@ -5,7 +5,12 @@ use super::{
     decompress::decompress,
     header::{HEADER_BYTES, Header, ZSTD},
 };
-use crate::{Record, UnpackError, error::require, input::Input, zstd};
+use crate::{
+    Record, UnpackError,
+    error::require,
+    input::{Input, from_zigzag},
+    zstd,
+};
 
 /// The most headers that a record may have.
 pub const MAX_HEADERS: usize = 64;
@@ -158,16 +163,22 @@ impl<'a> Records<'a> {
 }
 
 /// Reads a number, and notes whether it has more bytes than it needs. Clients differ in how many they accept.
-#[inline]
+#[inline(always)]
 fn signed(input: &mut Input<'_>, padded: &mut bool) -> Option<i64> {
     let before = input.0;
+    if let Some((&byte, rest)) = before.split_first()
+        && byte < 0x80
+    {
+        input.0 = rest;
+        return Some(from_zigzag(u64::from(byte)));
+    }
     let value = input.signed()?;
     *padded |= matches!(before[..before.len() - input.0.len()], [_, .., 0]);
     Some(value)
 }
 
 /// Reads bytes after their length, which is -1 for null.
-#[inline]
+#[inline(always)]
 fn nullable<'a>(input: &mut Input<'a>, padded: &mut bool) -> Option<Option<&'a [u8]>> {
     match signed(input, padded)? {
         -1 => Some(None),
