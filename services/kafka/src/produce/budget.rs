@@ -10,6 +10,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use quorate_client::{Batch, MAX_BATCH_BYTES};
+use quorate_packing::kafka::{Header, UNCOMPRESSED};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{
@@ -29,6 +30,12 @@ const DECODERS: usize = 4;
 /// Up to this size, decoding takes well under a millisecond, and isn't worth a switch of threads.
 pub(super) const INLINE_BYTES: usize = 256 << 10;
 
+/// A compressed batch of up to this size is tried without a switch of threads too. If it grows beyond the second
+/// limit, that work is wasted, so the ratio of the two is more than usual data reaches.
+const INLINE_COMPRESSED_BYTES: usize = 64 << 10;
+const INLINE_DECOMPRESSED_BYTES: usize = 1 << 20;
+
+const _: () = assert!(INLINE_DECOMPRESSED_BYTES <= MAX_BATCH_BYTES);
 const _: () = assert!(MAX_BATCH_BYTES + OVERHEAD_BYTES <= IN_FLIGHT_BYTES);
 
 pub(super) struct Budget {
@@ -75,8 +82,10 @@ impl Budget {
         let spare = self.scratch.lock().pop();
         let mut scratch = spare.unwrap_or_else(|| vec![0; MAX_BATCH_BYTES]);
         let too_large = |refusal: &Refusal| refusal.error == ResponseError::MessageTooLarge;
-        let inline = (batch.len() <= INLINE_BYTES)
-            .then(|| codec::decode(&batch, rules, &mut scratch[..INLINE_BYTES]))
+        let is_compressed = Header::of(&batch).is_ok_and(|header| header.codec() != UNCOMPRESSED);
+        let inline_bytes = if is_compressed { INLINE_COMPRESSED_BYTES } else { INLINE_BYTES };
+        let inline = (batch.len() <= inline_bytes)
+            .then(|| codec::decode(&batch, rules, &mut scratch[..INLINE_DECOMPRESSED_BYTES]))
             .filter(|decoded| !decoded.as_ref().is_err_and(too_large));
         let (decoded, scratch) = match inline {
             Some(decoded) => (decoded, scratch),
