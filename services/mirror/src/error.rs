@@ -66,6 +66,7 @@ impl Error {
     }
 
     /// Whether a site, or one of its groups, did not answer.
+    #[cfg(feature = "commands")]
     pub(crate) fn is_outage(&self) -> bool {
         matches!(
             self.kind(),
