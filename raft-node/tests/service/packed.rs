@@ -3,6 +3,7 @@
 mod appends;
 mod copies;
 mod reads;
+mod recovery;
 
 use bytes::Bytes;
 use prost::Message;

@@ -68,7 +68,7 @@ impl Salvage {
         self.report["profile"].as_str().expect("a path").into()
     }
 
-    fn channel(&self) -> Channel {
+    pub fn channel(&self) -> Channel {
         Channel::from_shared(self.endpoint().to_owned()).expect("a URL").connect_lazy()
     }
 
