@@ -161,6 +161,8 @@ fn no_node_answers() {
     let cluster = Cluster::start();
     let nowhere = ["--endpoints", "127.0.0.1:1", "--timeout", "500ms"];
     let args = |command: &[&'static str]| [command, &nowhere].concat();
+    let creation = cluster.quorate(&args(&["topic", "create", "t", "--output", "json"]));
+    assert_eq!(for_programs(&creation, 1)["effect"], "NONE", "{creation:?}");
     let message = cluster.fails(&args(&["log", "list"]), 1);
     assert_eq!(message.lines().count(), 2, "an error and a hint: {message}");
     assert!(message.starts_with("error: 127.0.0.1:1: Connection refused\n hint: "), "{message}");

@@ -245,15 +245,26 @@ impl Folder {
         );
         self.write(PROFILE, &profile, false)?;
         let Some(usual) = home().map(|home| home.join(USUAL_PROFILE)) else { return Ok(None) };
-        if usual.exists() {
-            // An interrupted command may have written it.
-            return Ok(fs::read_to_string(&usual).is_ok_and(|old| old == profile).then_some(usual));
+        if !usual.exists() {
+            write_if_absent(&usual, &profile)?;
         }
-        let dir = usual.parent().expect("a file is in a directory");
-        fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
-        write_new(&usual, &profile, 0o644)?;
-        Ok(Some(usual))
+        // An interrupted or concurrent command may have written it.
+        Ok(fs::read_to_string(&usual).is_ok_and(|found| found == profile).then_some(usual))
     }
+}
+
+/// Writes a file that other commands may write at the same time. The first one's text stays.
+fn write_if_absent(path: &Path, text: &str) -> Result<(), Failed> {
+    let dir = path.parent().expect("a file is in a directory");
+    fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
+    let own = path.with_extension(Uuid::new_v4().to_string());
+    write_new(&own, text, 0o644)?;
+    let placed = match fs::hard_link(&own, path) {
+        // Some file systems have no hard links. There, the last one's text stays.
+        Err(why) if why.kind() != io::ErrorKind::AlreadyExists => fs::rename(&own, path),
+        _ => fs::remove_file(&own),
+    };
+    placed.and_then(|()| durable::sync_dir(dir)).map_err(|why| cannot_write(path, &why))
 }
 
 fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Failed> {
@@ -268,4 +279,23 @@ fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Failed> {
         durable::sync_dir(path.parent().expect("a file is in a directory"))
     };
     write().map_err(|why| cannot_write(path, &why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concurrent_commands_leave_one_profile() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join(USUAL_PROFILE);
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| assert!(write_if_absent(&path, "first").is_ok()));
+            }
+        });
+        assert!(write_if_absent(&path, "later").is_ok());
+        assert_eq!(fs::read_to_string(&path).unwrap(), "first");
+        assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
+    }
 }

@@ -172,7 +172,8 @@ async fn join(
             }
             Err(error) if error.kind() == ErrorKind::NotAllowed => {
                 return Err(Failure::from(error).advise(
-                    "the gateway's principal needs --allow 'read,append,create,fence,trim,configure:_kafka/*'",
+                    "the gateway's principal needs --allow 'read,append,create,fence,trim,configure:_kafka/*', \
+                     and --allow observe to show the cluster's status",
                 ));
             }
             Err(error) => return Err(error.into()),

@@ -38,6 +38,14 @@ pub(super) async fn create(
     }
     let topics = client.topics();
     let asked = Topic::new(name, partitions, settings);
+    // These checks only read, so an outage that stops them has changed nothing. The creation itself
+    // checks permissions, and reports all other errors.
+    let checks = client.topics().dry_run(true).administrator(true);
+    if let Err(error) = checks.create(&asked).await
+        && error.is_outage()
+    {
+        return Err(error.into());
+    }
     let (created, outcome) = match topics.create(&asked).await {
         Ok(()) => {
             (true, format!("topic {name} created with {}", counted(partitions.into(), "partition")))
