@@ -1,5 +1,5 @@
-//! One connection. Answers leave in the order of the requests. Produce requests run concurrently; any other request
-//! runs alone, as in Kafka.
+//! One connection. Answers leave in the order of the requests. Consecutive Produce requests run concurrently. So do
+//! consecutive ListOffsets requests, because librdkafka sends one for each partition. Any other request runs alone.
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     wire::{self, Budget, Closed, Frame, MAX_FRAME_BYTES, Outgoing, Request},
 };
 
-/// Produce requests that are read and not answered yet.
+/// Requests that are read and not answered yet.
 const MAX_UNANSWERED: usize = 64;
 
 /// Kafka's default for `connections.max.idle.ms`. Clients close idle connections a little earlier.
@@ -51,7 +51,7 @@ struct Unanswered {
     /// Memory that is released after the answer is written.
     held: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
     /// Dropped after the answer is written.
-    written: Option<oneshot::Sender<()>>,
+    written: oneshot::Sender<()>,
 }
 
 /// Serves a connection until it ends.
@@ -105,6 +105,8 @@ impl Requests<'_> {
     ) -> Result<(), Closed> {
         let (mut pipeline, budget) = (Pipeline::default(), &self.shared.budget);
         let mut stopping = self.shared.stopping.subscribe();
+        let mut previous_written: Option<oneshot::Receiver<()>> = None;
+        let mut previous_key = ApiKey::Produce;
         loop {
             let slot = self.queue.reserve().await.map_err(|_| Closed::Gone)?;
             let Frame { bytes, mut share } = match first.take() {
@@ -126,22 +128,38 @@ impl Requests<'_> {
                 peer: self.peer.address,
                 held: held.clone(),
             };
-            let answer: Answer = match request.key {
-                ApiKey::Produce => {
-                    let answer = dispatch::produce(&mut pipeline, call, request).await?;
-                    slot.send(Unanswered { answer, held, written: None });
-                    continue;
-                }
+            let key = request.key;
+            if key != previous_key
+                && let Some(is_written) = previous_written.take()
+            {
+                is_written.await.unwrap_or_default();
+            }
+            previous_key = key;
+            let answer: Answer = match key {
+                ApiKey::Produce => dispatch::produce(&mut pipeline, call, request).await?,
+                ApiKey::ListOffsets => start(dispatch::other(call, request)?),
                 ApiKey::ApiVersions => {
                     Box::pin(std::future::ready(wire::api_versions(&request).map(Outgoing::from)))
                 }
                 _ => dispatch::other(call, request)?,
             };
             let (written, is_written) = oneshot::channel();
-            slot.send(Unanswered { answer, held, written: Some(written) });
-            is_written.await.unwrap_or_default();
+            slot.send(Unanswered { answer, held, written });
+            if matches!(key, ApiKey::Produce | ApiKey::ListOffsets) {
+                previous_written = Some(is_written);
+            } else {
+                is_written.await.unwrap_or_default();
+            }
         }
     }
+}
+
+/// Works on an answer before its turn to be written.
+fn start(answer: Answer) -> Answer {
+    let task = tokio::spawn(answer);
+    Box::pin(async move {
+        task.await.unwrap_or_else(|why| Err(Closed::Because(format!("a request failed: {why}"))))
+    })
 }
 
 async fn write_answers(

@@ -1,12 +1,18 @@
-//! The group that keeps the leases of the Kafka gateways.
+//! Kafka gateways without the group that keeps their leases, or a partition.
 
-use kafka_protocol::{ResponseError::CoordinatorNotAvailable, messages::FindCoordinatorRequest};
+use kafka_protocol::{
+    ResponseError::{CoordinatorNotAvailable, NotLeaderOrFollower},
+    messages::{
+        FindCoordinatorRequest, ListOffsetsRequest,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
+};
 
-use super::apart;
+use super::{apart, append, lose_group, with_logs};
 use crate::{
     kafka::{
         groups::client::{Member, SUBSCRIPTION, TOPIC},
-        harness::{Gateway, text},
+        harness::{Connection, Gateway, text, topic},
     },
     placement_services::group_of,
 };
@@ -40,4 +46,44 @@ fn consumer_groups_continue_without_the_leases_unless_the_gateway_is_cut_off() {
     cluster.wait("the gateway to step back", |_| {
         member.connection.call(3, &find).error_code == CoordinatorNotAvailable.code()
     });
+}
+
+/// Each topic's end or error code. All requests are sent before the first answer is read.
+fn ends(connection: &mut Connection, names: &[&str]) -> Vec<Result<i64, i16>> {
+    for name in names {
+        let latest = ListOffsetsPartition::default().with_timestamp(-1);
+        let wanted =
+            ListOffsetsTopic::default().with_name(topic(name)).with_partitions(vec![latest]);
+        connection.send(7, &ListOffsetsRequest::default().with_topics(vec![wanted]));
+    }
+    let answers = names.iter().map(|_| {
+        let answer = connection.receive::<ListOffsetsRequest>();
+        let found = &answer.topics[0].partitions[0];
+        if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
+    });
+    answers.collect()
+}
+
+#[test]
+fn pipelined_offset_lookups_stay_ordered_and_fresh_while_a_partition_is_down() {
+    let mut cluster = with_logs();
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut connection = gateway.connect();
+    let names = ["yonder", "here"].repeat(25);
+    cluster.wait("both ends", |_| ends(&mut connection, &names) == [Ok(1); 50]);
+
+    lose_group(&mut cluster);
+    let retry = Err(NotLeaderOrFollower.code());
+    for end in 2..=3 {
+        append(&cluster, "here", "more");
+        cluster.wait("the healthy partition's end", |_| {
+            let answers = ends(&mut connection, &names);
+            let mut healthy = answers.iter().skip(1).step_by(2);
+            assert!(healthy.all(|answer| [Ok(end), retry].contains(answer)), "{answers:?}");
+            answers == [retry, Ok(end)].repeat(25)
+        });
+    }
+
+    cluster.start_node(4);
+    cluster.wait("both ends again", |_| ends(&mut connection, &names) == [Ok(1), Ok(3)].repeat(25));
 }

@@ -57,7 +57,7 @@ impl Log {
         let mut is_cached = true;
         loop {
             let log = Self::of(call, topic, index).await?;
-            match log.bounds().await {
+            match call.gateway.fetcher.stalls.bounds(&log).await {
                 Err(gone) if gone.error == ResponseError::UnknownTopicOrPartition && is_cached => {
                     call.gateway.topics.forget(topic);
                     is_cached = false;

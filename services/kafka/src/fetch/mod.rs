@@ -14,6 +14,7 @@
 //! | `offsets` | ListOffsets and OffsetForLeaderEpoch |
 //! | `archived` | where a replay begins in a log with archive reads |
 //! | `log` | a partition's log as one caller sees it, and the errors that consumers understand |
+//! | `stalls` | logs that don't answer, and how long requests wait for them |
 //! | `watch`, `follow` | what is known of a log without asking, and the tail that keeps it current |
 //! | `recent` | the newest batches of all watched logs |
 //! | `chunk` | reading records and rows |
@@ -39,6 +40,7 @@ mod session;
 mod session_tests;
 mod sessions;
 mod slot;
+mod stalls;
 mod watch;
 
 pub(crate) use self::{
@@ -56,6 +58,7 @@ pub(crate) struct Fetcher {
     gaps: archived::Gaps,
     memory: memory::Memory,
     sessions: sessions::Sessions,
+    stalls: stalls::Stalls,
 }
 
 impl Fetcher {
