@@ -30,8 +30,8 @@ func TestHintIsFollowedAndRemembered(t *testing.T) {
 				t.Errorf("offset %d instead of %d", appended.FirstOffset, n)
 			}
 		}
-		if cluster.calls != [3]int{1, 0, 5} {
-			t.Errorf("the nodes were called %v times", cluster.calls)
+		if calls := cluster.callCounts(); calls != [3]int{1, 0, 5} {
+			t.Errorf("the nodes were called %v times", calls)
 		}
 		// One address is enough to find it.
 		alone := cluster.options()
@@ -426,8 +426,8 @@ func TestInvalidRequestsAreNotSent(t *testing.T) {
 		}
 		_, err := client.Append(t.Context(), "\xff", quorate.Text("a"))
 		expectFailure(t, err, quorate.ErrInvalid, quorate.EffectNone)
-		if cluster.calls != [3]int{} {
-			t.Errorf("the nodes were called %v times", cluster.calls)
+		if calls := cluster.callCounts(); calls != [3]int{} {
+			t.Errorf("the nodes were called %v times", calls)
 		}
 	})
 	for _, endpoints := range [][]string{

@@ -216,6 +216,13 @@ func (c *fakeCluster) values() []string {
 	return c.state.logs["l"].values()
 }
 
+// Number of RPCs of each node. A client's probes can add to them at any time.
+func (c *fakeCluster) callCounts() [3]int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.calls
+}
+
 // Number of producers that log "l" remembers.
 func (c *fakeCluster) producers() int {
 	c.mu.Lock()

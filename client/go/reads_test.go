@@ -332,14 +332,15 @@ func TestNodeThatIsDownGetsNoReadsUntilItAnswersAProbe(t *testing.T) {
 		client := cluster.client()
 		eventual := quorate.Consistency{Level: quorate.Eventual}
 		cluster.down[1] = true
-		if served := servedBy(t, client, eventual, 30); served[1]+served[3] != 30 || cluster.calls[1] > 2 {
-			t.Errorf("%v, and %d calls to the node that is down", served, cluster.calls[1])
+		served := servedBy(t, client, eventual, 30)
+		if calls := cluster.callCounts()[1]; served[1]+served[3] != 30 || calls > 2 {
+			t.Errorf("%v, and %d calls to the node that is down", served, calls)
 		}
 		for range 100 {
 			time.Sleep(100 * time.Millisecond)
 			servedBy(t, client, eventual, 1)
 		}
-		if calls := cluster.calls[1]; calls < 2 || calls > 10 {
+		if calls := cluster.callCounts()[1]; calls < 2 || calls > 10 {
 			t.Errorf("%d calls in ten seconds", calls)
 		}
 		cluster.locked(func() { cluster.down[1] = false })
@@ -365,7 +366,9 @@ func TestSessionRequiresWhatItHasSeen(t *testing.T) {
 			reader, err := session.Read(t.Context(), "l", quorate.ReadOptions{})
 			check(t, err)
 			reader.Close()
-			if sent := cluster.lastAtLeast; len(sent) != 1 || fmt.Sprintf("%x", sent[0]) < appended.Position.String() {
+			var sent [][]byte
+			cluster.locked(func() { sent = cluster.lastAtLeast })
+			if len(sent) != 1 || fmt.Sprintf("%x", sent[0]) < appended.Position.String() {
 				t.Errorf("the read required %x", sent)
 			}
 		}
