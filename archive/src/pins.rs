@@ -23,7 +23,12 @@ fn stem(restore: u64) -> String {
 impl Archive {
     /// Keeps a chain for a week from now. `restore` tells the callers apart.
     pub async fn pin(&self, chain: u64, restore: u64) -> Result<()> {
-        let kind = format!("{}{}", stem(restore), (now() + LIFETIME).as_secs());
+        self.pin_for(chain, restore, LIFETIME).await
+    }
+
+    /// Like [`Self::pin`], for a reader that nobody continues once it is killed.
+    pub async fn pin_for(&self, chain: u64, restore: u64, lifetime: Duration) -> Result<()> {
+        let kind = format!("{}{}", stem(restore), (now() + lifetime).as_secs());
         self.save(&layout::mark(chain, &kind), &Mark::default()).await?;
         self.check_live(chain, 1).await
     }
@@ -38,7 +43,7 @@ impl Archive {
         Ok(())
     }
 
-    /// Whether a restore has pinned the chain within the last week.
+    /// Whether the chain has a pin that has not expired.
     pub async fn is_pinned(&self, chain: u64) -> Result<bool> {
         let marks = self.marks().await?.0;
         let expiry =

@@ -12,12 +12,16 @@ use crate::{
     errors::{Error, ErrorKind, Result},
     logs::{LogInfo, ReadHeader},
     runtime,
+    sites::Page,
     transport::{Endpoint, Transport},
 };
 
 /// A page token is the node's token, followed by this and the number of each missing group. No
 /// log's name has this character.
 const SEPARATOR: char = '*';
+
+/// The end of a page token if a page has lacked the first site.
+const LACKS_FIRST_SITE: &str = "*site";
 
 /// One page of logs, from [`Client::list_available_logs`].
 #[derive(Clone, Debug)]
@@ -30,17 +34,21 @@ pub struct AvailableLogs {
     /// How fresh the answer is: one header for each group that has answered.
     pub headers: Vec<ReadHeader>,
     /// The groups whose logs are left out. A group stays missing on all later pages, so the list is
-    /// complete if this is empty on the last page.
+    /// complete if this is empty on the last page, and no site is lacking.
     pub missing_groups: Vec<u32>,
+    /// The first of [several sites](crate::ClientBuilder::other_site) was down for this page or an
+    /// earlier one, so the logs that no link covers are left out.
+    pub lacks_first_site: bool,
 }
 
 impl AvailableLogs {
-    fn from_wire(answer: wire::ListLogsResponse) -> Self {
+    fn from_page(Page { answer, lacks_first_site }: Page) -> Self {
         let wire::ListLogsResponse { logs, next_page, headers, missing_groups } = answer;
         let with_group = |token, group| format!("{token}{SEPARATOR}{group}");
-        let next_page =
-            (!next_page.is_empty()).then(|| missing_groups.iter().fold(next_page, with_group));
-        Self { logs, next_page, headers, missing_groups }
+        let ending = if lacks_first_site { LACKS_FIRST_SITE } else { "" };
+        let next_page = (!next_page.is_empty())
+            .then(|| missing_groups.iter().fold(next_page, with_group) + ending);
+        Self { logs, next_page, headers, missing_groups, lacks_first_site }
     }
 }
 
@@ -57,7 +65,9 @@ impl Client {
         page: Option<&str>,
         consistency: &Consistency,
     ) -> Result<AvailableLogs> {
-        let mut parts = page.unwrap_or_default().split(SEPARATOR);
+        let token = page.unwrap_or_default();
+        let without_ending = token.strip_suffix(LACKS_FIRST_SITE);
+        let mut parts = without_ending.unwrap_or(token).split(SEPARATOR);
         let page_token = parts.next().unwrap_or_default().to_owned();
         let invalid = |_| Error::invalid("the page token is invalid; pass `next_page` unchanged");
         let skipped = parts.map(|group| group.parse().map_err(invalid));
@@ -70,12 +80,14 @@ impl Client {
             allow_partial: true,
             skip_groups: skipped.clone(),
         };
-        let mut answer = self.list_page(&request, consistency).await?;
+        let mut page = self.list_page(&request, consistency).await?;
+        page.lacks_first_site |= without_ending.is_some();
+        let answer = &mut page.answer;
         // A node of an earlier release doesn't repeat what the earlier pages lacked.
         answer.missing_groups.extend(skipped);
         answer.missing_groups.sort_unstable();
         answer.missing_groups.dedup();
-        Ok(AvailableLogs::from_wire(answer))
+        Ok(AvailableLogs::from_page(page))
     }
 
     /// A partial answer counts as a failed attempt at first, because the group may be electing a

@@ -247,8 +247,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The consistency could not be met in time in every group. [`Self::list_available_logs`] lists
-    /// the logs of the other groups then.
+    /// The consistency could not be met in time in every group, or the first of several sites is
+    /// down and may have such logs. [`Self::list_available_logs`] lists the other logs then.
     pub async fn list_logs(
         &self,
         prefix: &str,
@@ -263,7 +263,7 @@ impl Client {
             consistency: Some(consistency.to_wire()),
             ..Default::default()
         };
-        let answer = self.list_page(&request, consistency).await?;
+        let answer = self.list_page(&request, consistency).await?.answer;
         Ok(LogsPage {
             logs: answer.logs,
             next_page: (!answer.next_page.is_empty()).then_some(answer.next_page),

@@ -17,37 +17,56 @@ use crate::{
 /// The size of a page unless the request asks for less.
 const MAX_PAGE: usize = 1000;
 
+/// One page of logs, from one site or several.
+pub(crate) struct Page {
+    pub(crate) answer: wire::ListLogsResponse,
+    /// Only with `allow_partial`: the first site is down, and may have logs that no link covers.
+    pub(crate) lacks_first_site: bool,
+}
+
+/// The sites that a listing asks.
+#[derive(PartialEq, Eq)]
+struct Plan {
+    sites: BTreeSet<usize>,
+    lacks_first_site: bool,
+}
+
 impl Client {
     /// One page of logs. Its token is the last name, and so is valid at every site.
     pub(crate) fn list_page<'a>(
         &'a self,
         request: &'a wire::ListLogsRequest,
         consistency: &'a Consistency,
-    ) -> BoxFuture<'a, Result<wire::ListLogsResponse>> {
+    ) -> BoxFuture<'a, Result<Page>> {
         Box::pin(async move {
             let Some(sites) = self.shared.sites.get().filter(|_| self.pinned().is_none()) else {
-                return page_of(self.clone(), request, consistency).await;
+                let answer = page_of(self.clone(), request, consistency).await?;
+                return Ok(Page { answer, lacks_first_site: false });
             };
             let began = runtime::now();
             self.await_sites().await;
             loop {
-                let asked = plan(sites, &request.prefix)?;
+                let asked = plan(sites, request)?;
                 let left = self.timeout().saturating_sub(began.elapsed());
                 let mut calls = Vec::new();
-                for site in &asked {
+                for site in &asked.sites {
                     let client = self.only_at(sites.all[*site].clone()).with_timeout(left);
                     calls.push(page_of(client, request, consistency));
                 }
                 let mut calls = std::pin::pin!(try_join_all(calls));
                 loop {
                     let pages = runtime::timeout(CHECK_MOVE, calls.as_mut()).await;
-                    let merged = pages.map(|pages| merge(sites, &asked, pages?, request.page_size));
+                    let merged =
+                        pages.map(|pages| merge(sites, &asked.sites, pages?, request.page_size));
                     // A site has gone down, or has taken over some logs.
-                    if plan(sites, &request.prefix)? != asked {
+                    if plan(sites, request)? != asked {
                         break;
                     }
                     if let Some(merged) = merged {
-                        return merged;
+                        return Ok(Page {
+                            answer: merged?,
+                            lacks_first_site: asked.lacks_first_site,
+                        });
                     }
                     sites.doubt();
                 }
@@ -74,8 +93,10 @@ fn site_of(sites: &Arc<Sites>, log: &str) -> Result<usize> {
     if stays(&call) { Ok(0) } else { choose(sites, &call) }
 }
 
-/// The sites to ask. The first one has the logs outside the links, and is left out while it is down.
-fn plan(sites: &Arc<Sites>, prefix: &str) -> Result<BTreeSet<usize>> {
+/// The first site has the logs outside the links. While it is down, only a partial listing leaves
+/// them out.
+fn plan(sites: &Arc<Sites>, request: &wire::ListLogsRequest) -> Result<Plan> {
+    let prefix = request.prefix.as_str();
     let mut asked = BTreeSet::new();
     let mut is_all_linked = false;
     for pattern in sites.patterns() {
@@ -85,13 +106,17 @@ fn plan(sites: &Arc<Sites>, prefix: &str) -> Result<BTreeSet<usize>> {
         }
         is_all_linked |= pattern.ends_with('*') && prefix.starts_with(stem);
     }
-    // No link includes the internal logs.
-    is_all_linked &= !prefix.is_empty() && !prefix.starts_with('_');
+    // No link includes the internal logs, but each site has its own, so they are never missed.
+    let may_be_internal = prefix.is_empty() || prefix.starts_with('_');
     let first = sites.first_answering();
-    if asked.is_empty() || first == 0 && !is_all_linked {
+    if asked.is_empty() || first == 0 && (may_be_internal || !is_all_linked) {
         asked.insert(first);
     }
-    Ok(asked)
+    let lacks_first_site = !is_all_linked && !prefix.starts_with('_') && !asked.contains(&0);
+    if lacks_first_site && !request.allow_partial {
+        asked.insert(0);
+    }
+    Ok(Plan { sites: asked, lacks_first_site: lacks_first_site && request.allow_partial })
 }
 
 fn merge(

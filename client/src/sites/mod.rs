@@ -24,7 +24,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_proto::{route::AUDIT_LOG, topics};
 
 use self::roles::Place;
-pub(crate) use self::{settings::Options, sorting::Sorting, survey::Sites};
+pub(crate) use self::{listing::Page, settings::Options, sorting::Sorting, survey::Sites};
 use crate::{
     call::Call,
     client::{Client, Shared},

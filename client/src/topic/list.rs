@@ -33,6 +33,8 @@ pub struct Listing {
     pub strays: Vec<LogInfo>,
     /// The groups that did not answer. Their logs are left out.
     pub missing_groups: Vec<u32>,
+    /// The first of several sites is down, so the logs that no link covers are left out.
+    pub lacks_first_site: bool,
 }
 
 impl Listing {
@@ -57,7 +59,12 @@ impl Listing {
                 strays.push(log);
             }
         }
-        Self { topics: topics.into_values().collect(), strays, missing_groups }
+        Self {
+            topics: topics.into_values().collect(),
+            strays,
+            missing_groups,
+            lacks_first_site: false,
+        }
     }
 }
 
@@ -69,7 +76,8 @@ impl Topics {
     pub fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Listing> {
         Box::pin(async move {
             let listed = self.logs_below(prefix).await?;
-            Ok(Listing::of(listed.logs, listed.missing_groups))
+            let listing = Listing::of(listed.logs, listed.missing_groups);
+            Ok(Listing { lacks_first_site: listed.lacks_first_site, ..listing })
         })
     }
 

@@ -2,7 +2,9 @@
 //!
 //! A runner reports to every node, which takes no Raft entry. A confirmation is a contact too, and
 //! reaches all replicas of its group. A cut asks for one if a bound on loss depends on it, or if
-//! no runner reports, as those of release 0.8.0 don't. Times are measured on the boot clock.
+//! no runner reports, as those of release 0.8.0 don't. A group that writes entries anyway also asks
+//! from time to time, so that a restarted node knows how long the mirror has been silent. Times are
+//! measured on the boot clock.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,6 +29,10 @@ const RENEWAL_MS: u64 = 15_000;
 /// After its start, a node may apply old confirmations for this long. A wrong wall clock has no
 /// effect on later ones.
 const REPLAY_MS: u64 = 30_000;
+
+/// A runner reports to a node that has started within this time. Until then, an old contact is no
+/// sign of silence.
+const FIRST_REPORT_MS: u64 = 5000;
 
 /// A group, and the generation of one of its links.
 pub type SourceId = (GroupId, u64);
@@ -119,7 +125,15 @@ impl Contacts {
             stored.age_ms.saturating_add(ms_since(stored.seen)).max(age_in_view(stored.contact))
         });
         let was_confirmed = bound.is_some_and(|stored| stored.contact.confirmed_in.is_some());
-        let silent_ms = watched.heard.map(ms_since).or(confirmed_ms.filter(|_| was_confirmed));
+        // Without a bound, an idle group renews no contact, so only a missed renewal shows silence.
+        let missed = watched.stored.as_ref().filter(|stored| {
+            stored.contact.confirmed_in.is_some()
+                && ms_since(watched.since) >= FIRST_REPORT_MS
+                && is_outdated(view, link, stored.contact)
+        });
+        let missed_ms = missed.map(|stored| stored.age_ms.saturating_add(ms_since(stored.seen)));
+        let recorded_ms = confirmed_ms.filter(|_| was_confirmed).or(missed_ms);
+        let silent_ms = watched.heard.map(ms_since).or(recorded_ms);
         Ok(Some(LinkContact {
             silent_ms: silent_ms.unwrap_or_else(|| ms_since(watched.since)),
             none_yet: silent_ms.is_none(),
@@ -134,17 +148,33 @@ impl Contacts {
     /// The state can't be read.
     pub fn is_due(&self, group: GroupId, view: &ReadView, link: &Link) -> Result<bool, ViewError> {
         let Some(contact) = self.of(group, view, link)? else { return Ok(false) };
-        let period_ms = |limit_ms: u64| match limit_ms {
-            0 => RENEWAL_MS,
-            _ => (limit_ms / RENEWALS).min(RENEWAL_MS),
-        };
         let is_silent = contact.silent_ms >= period_ms(link.limits.max_age_ms);
-        if is_silent || link.limits.max_loss_ms == 0 {
-            return Ok(is_silent);
+        if is_silent {
+            return Ok(true);
+        }
+        if link.limits.max_loss_ms == 0 {
+            let recorded = view.contact(&link.key)?;
+            return Ok(recorded.is_none_or(|recorded| is_outdated(view, link, recorded)));
         }
         // A contact from an earlier term is only as good as the new leader's wall clock.
         let term = view.applied().unwrap_or_default().term;
         Ok(view.contact(&link.key)?.is_none_or(|stored| stored.term != term)
             || contact.confirmed_ms >= Some(period_ms(link.limits.max_loss_ms)))
     }
+}
+
+/// The time between two renewals of a contact that must stay within `limit_ms`. 0 is no limit.
+fn period_ms(limit_ms: u64) -> u64 {
+    match limit_ms {
+        0 => RENEWAL_MS,
+        _ => (limit_ms / RENEWALS).min(RENEWAL_MS),
+    }
+}
+
+/// Whether the group's latest entry is so much later than the contact that it needs a renewal.
+fn is_outdated(view: &ReadView, link: &Link, contact: Contact) -> bool {
+    let applied = view.applied().unwrap_or_default().index;
+    // The entry of a slow confirmation must not ask for the next one.
+    let has_later_entries = contact.confirmed_in < Some(applied);
+    has_later_entries && view.moment().ms_since(contact.at) >= period_ms(link.limits.max_age_ms)
 }

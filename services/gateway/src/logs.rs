@@ -64,9 +64,13 @@ async fn list(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem
     if call.query("allow_partial", str::parse::<bool>)?.unwrap_or(false) {
         let page = client.list_available_logs(&prefix, limit, page.as_deref(), &newest).await?;
         let logs: Vec<Value> = page.logs.iter().map(view).collect();
-        return Ok(answers::json(&json!({
+        let mut document = json!({
             "logs": logs, "next_page": page.next_page, "missing_groups": page.missing_groups,
-        })));
+        });
+        if page.lacks_first_site {
+            document["lacks_first_site"] = true.into();
+        }
+        return Ok(answers::json(&document));
     }
     let page = client.list_logs(&prefix, limit, page.as_deref(), &newest).await?;
     let logs: Vec<Value> = page.logs.iter().map(view).collect();

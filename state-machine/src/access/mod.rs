@@ -26,5 +26,11 @@ pub use self::{
 /// and its records can't be trimmed before they are as old as [`AUDIT_KEPT_MS`].
 pub const AUDIT_LOG: &str = "_quorate/audit";
 
+/// Whether a restore has made this log from an audit log. It puts a prefix before the name, and
+/// fences the log with an epoch that it gives to no writer.
+pub(crate) fn is_restored_audit_log(name: &str, log: &crate::values::LogMeta) -> bool {
+    name.ends_with(AUDIT_LOG) && !log.lineage.is_empty() && log.writer_epoch.is_some()
+}
+
 /// 90 days.
 pub const AUDIT_KEPT_MS: u64 = 90 * 24 * 3_600_000;

@@ -1,4 +1,4 @@
-//! Standing holds: a log that is created with a retention gets its archivers' cursors in the same
+//! Standing holds: a log that gets its first retention gets its archivers' cursors in the same
 //! step, so that nothing expires before they have noticed it.
 
 use super::scope::{self, Patterns};
@@ -10,7 +10,7 @@ use crate::{
     cursor::{self, CursorName},
     keys,
     level::FormatLevel,
-    types::LogName,
+    types::{LogName, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -27,6 +27,8 @@ pub struct HoldNewLogs {
     pub excluded: Patterns,
     /// How much each cursor holds. 0 removes the standing hold, but no cursor.
     pub max_bytes: u64,
+    /// The archive has the records that were appended before this time, so they need no hold.
+    pub archived_until: TimestampMs,
 }
 
 answer!(HoldNewLogs => Noted(count: usize));
@@ -37,6 +39,7 @@ impl HoldNewLogs {
         self.scope.encode(out);
         self.excluded.encode(out);
         put_varint(out, self.max_bytes);
+        put_varint(out, self.archived_until.0);
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -45,6 +48,7 @@ impl HoldNewLogs {
             scope: Patterns::read(input)?,
             excluded: Patterns::read(input)?,
             max_bytes: input.varint()?,
+            archived_until: TimestampMs(input.varint()?),
         })
     }
 
@@ -108,12 +112,57 @@ pub(crate) fn hold_new_log<V: View>(
     name: &LogName,
     log: &LogMeta,
 ) -> Result<(), ViewError> {
-    if log.retained.is_none() || !session.has(FormatLevel::SAFEGUARDS) {
-        return Ok(());
-    }
-    // The archive that has run last goes first, in case the log can't have all of the cursors.
-    for hold in load(session)?.iter().rev().filter(|hold| hold.covers(name.as_str())) {
-        cursor::apply::create_hold(session, name, log, hold.name.as_str(), hold.max_bytes)?;
+    for hold in covering(session, name, log)? {
+        cursor::apply::create_hold(session, name, log, &hold, log.start_offset)?;
     }
     Ok(())
+}
+
+/// The same for an existing log that had no retention. Each cursor begins at the first record that
+/// its archive may lack, because a scheduled archiver may not move it for a long time.
+pub(crate) fn hold_existing_log<V: View>(
+    session: &mut Session<'_, V>,
+    name: &LogName,
+    log: &LogMeta,
+) -> Result<(), ViewError> {
+    for hold in covering(session, name, log)? {
+        let position = first_appended_since(session, name, log, hold.archived_until)?;
+        cursor::apply::create_hold(session, name, log, &hold, position)?;
+    }
+    Ok(())
+}
+
+/// The standing holds that apply to a log. The archive that has run last goes first, in case the log
+/// can't have all of the cursors.
+fn covering<V: View>(
+    session: &Session<'_, V>,
+    name: &LogName,
+    log: &LogMeta,
+) -> Result<Vec<HoldNewLogs>, ViewError> {
+    if log.retained.is_none() || !session.has(FormatLevel::SAFEGUARDS) {
+        return Ok(Vec::new());
+    }
+    let newest_first = load(session)?.into_iter().rev();
+    Ok(newest_first.filter(|hold| hold.covers(name.as_str())).collect())
+}
+
+/// The first offset that was appended at `time` or later, or else the end of the log.
+fn first_appended_since<V: View>(
+    session: &Session<'_, V>,
+    name: &LogName,
+    log: &LogMeta,
+    time: TimestampMs,
+) -> Result<Offset, ViewError> {
+    let mut low = log.start_offset.0;
+    let mut high = log.next_offset.0;
+    while low < high {
+        let middle = low + (high - low) / 2;
+        let batch = session.batch(name.as_str(), log, Offset(middle))?;
+        if batch.timestamp < time {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    Ok(Offset(low))
 }

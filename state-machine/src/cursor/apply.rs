@@ -81,22 +81,22 @@ pub(super) fn count<V: View>(
     Ok(Ok(()))
 }
 
-/// Creates an archiver's cursor at the start of a log. If the log can't have another cursor, the
+/// Creates an archiver's cursor, unless the log has it. If the log can't have another cursor, the
 /// archiver reports that when it tries to move this one.
 pub(crate) fn create_hold<V: View>(
     session: &mut Session<'_, V>,
     log_name: &crate::types::LogName,
     log: &LogMeta,
-    name: &str,
-    max_bytes: u64,
+    hold: &crate::archive::standing::HoldNewLogs,
+    position: Offset,
 ) -> Result<(), ViewError> {
     let of = log.incarnation;
+    let name = hold.name.as_str();
     if load(session, of, name)?.is_some() || count(session, log, log_name, (1, 1), None)?.is_err() {
         return Ok(());
     }
-    let mut cursor =
-        Cursor::new(Mode::Ordered, log.start_offset, summary(session, of)?.first_claim);
-    cursor.hold.bytes = Some(max_bytes);
+    let mut cursor = Cursor::new(Mode::Ordered, position, summary(session, of)?.first_claim);
+    cursor.hold.bytes = Some(hold.max_bytes);
     session.set_row(keys::cursor(keys::HOLD, of, name), Some(Bytes::new()));
     store(session, of, name, Some(&cursor));
     Ok(())

@@ -348,6 +348,11 @@ impl Replicated for Fence {
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
         let mut log = or_refuse!(find(session, name, self.incarnation)?);
+        if session.has(FormatLevel::SAFEGUARDS) && access::is_restored_audit_log(name, &log) {
+            let why = "it is a restored audit log, which can be read or deleted";
+            let refused = Refused::Protected { log: self.name.clone(), why };
+            return Ok(Done::refused(Some(&log), refused));
+        }
         let overflow = || Refused::Overflow { log: self.name.clone(), what: "the writer epoch" };
         let min = self.min_epoch.map_or(0, |e| e.0);
         if min > MAX_MIN_EPOCH {

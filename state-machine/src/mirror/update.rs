@@ -237,6 +237,11 @@ fn write<V: View>(
         let fork = Fork { incarnation, next_offset: log.next_offset, promoted };
         session.set_row(keys::fork(name), Some(fork.encode().into()));
     }
+    // The update that brings a log's first retention may also bring its first trim.
+    if !is_new && log.retained.is_none() && source.retention.is_some() {
+        log.retained = retained_like(source);
+        crate::archive::standing::hold_existing_log(session, &update.name, &log)?;
+    }
     let start_before = log.start_offset;
     log.trimmed_on_request = source.trimmed_on_request;
     compaction::adopt_with(
@@ -289,8 +294,7 @@ fn write<V: View>(
     (log.writer_epoch, log.read_level) = (source.writer_epoch, source.read_level);
     log.owner = source.owner.clone();
     retention::apply::unschedule(session, &log);
-    log.retained =
-        source.retention.map(|retention| Retained { retention, since: source.created, due: None });
+    log.retained = retained_like(source);
     holds::schedule(session, &mut log, source.start);
     if session.has(FormatLevel::SAFEGUARDS) {
         log.archive_reads = source.handover.archive_reads;
@@ -305,6 +309,11 @@ fn write<V: View>(
     }
     session.set_log(name, Some(log));
     Ok(())
+}
+
+/// A copy has its source's retention, but is never due for it.
+fn retained_like(source: &SourceLog) -> Option<Retained> {
+    source.retention.map(|retention| Retained { retention, since: source.created, due: None })
 }
 
 /// Stores the rows of an update, and how far they have got. `skips`: the copy has skipped records.

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
-    attributes,
+    archive, attributes,
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{DeleteLog, Kinds, Replicated, Request, answer},
     level::FormatLevel,
@@ -74,7 +74,11 @@ impl Replicated for SetRetention {
         let name = self.name.as_str();
         let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
         if log.retained.map(|retained| retained.retention) != self.retention {
+            let had_retention = log.retained.is_some();
             apply_to(session, name, &mut log, self.retention)?;
+            if !had_retention {
+                archive::standing::hold_existing_log(session, &self.name, &log)?;
+            }
             session.set_log(name, Some(log.clone()));
         }
         Ok(Done::accepted(Some(&log), attributes::describe(session, &self.name, &log)?))

@@ -9,7 +9,7 @@ mod tables;
 use quorate_client::{Client, Consistency, Level, LogOptions, RetentionPolicy, topic::is_internal};
 use quorate_kit::{
     exit::Failure,
-    listing::{Listing, unavailable},
+    listing::{Listing, first_site_down, unavailable},
     options::Global,
     output::Output,
     sdk,
@@ -102,7 +102,8 @@ async fn list(
     consistency: &Consistency,
     output: Output,
 ) -> Result<(), Failure> {
-    let Listing { mut logs, missing_groups } = Listing::of(client, prefix, consistency).await?;
+    let Listing { mut logs, missing_groups, lacks_first_site } =
+        Listing::of(client, prefix, consistency).await?;
     let listed = logs.len();
     if !all && prefix.is_empty() && !output.is_json() {
         logs.retain(|log| !is_internal(&log.name));
@@ -114,9 +115,15 @@ async fn list(
         ));
     }
     let views: Vec<_> = logs.iter().map(LogView::of).collect();
-    if !missing_groups.is_empty() {
-        let document = serde_json::json!({ "logs": views, "missing_groups": missing_groups });
+    if !missing_groups.is_empty() || lacks_first_site {
+        let mut document = serde_json::json!({ "logs": views, "missing_groups": missing_groups });
+        if lacks_first_site {
+            document["lacks_first_site"] = true.into();
+        }
         output.answer(&document, || table(&logs).render(output.color))?;
+        if missing_groups.is_empty() {
+            return Err(first_site_down());
+        }
         return Err(unavailable(&missing_groups, "the list is incomplete"));
     }
     if logs.is_empty() && !output.is_json() {

@@ -6,7 +6,7 @@ use quorate_client::{
 };
 use quorate_kit::{
     exit::Failure,
-    listing::unavailable,
+    listing::{first_site_down, unavailable},
     output::Output,
     views::topic::{self as view, Description},
 };
@@ -18,7 +18,7 @@ pub(super) async fn list(client: &Client, prefix: &str, output: Output) -> Resul
     let listing = client.topics().list(prefix).await?;
     if !listing.topics.is_empty() || output.is_json() {
         output.answer(&view::list(&listing), || render::list(&listing).render(output.color))?;
-    } else if listing.missing_groups.is_empty() {
+    } else if listing.missing_groups.is_empty() && !listing.lacks_first_site {
         output.note("there are no topics");
     }
     if !listing.strays.is_empty() {
@@ -29,6 +29,9 @@ pub(super) async fn list(client: &Client, prefix: &str, output: Output) -> Resul
     }
     if !listing.missing_groups.is_empty() {
         return Err(unavailable(&listing.missing_groups, "the list is incomplete"));
+    }
+    if listing.lacks_first_site {
+        return Err(first_site_down());
     }
     Ok(())
 }

@@ -211,8 +211,23 @@ fn a_listing_shows_each_log_as_its_writing_site_has_it() {
             assert_eq!(list(&client, page_size).await, ["a 0", "m/kept 1", "m/new 0", "z 0"]);
         }
         eu.cluster.kill_node(1);
-        assert_eq!(list(&client, 0).await, ["m/kept 1", "m/new 0"]);
+        let newest = Consistency::linearizable();
+        let linked = client.list_logs("m/", 0, None, &newest).await.unwrap();
+        assert_eq!(linked.logs.len(), 2);
+        let first = client.list_available_logs("m", 1, None, &newest).await.unwrap();
+        let token = first.next_page.as_deref();
+        let second = client.list_available_logs("m", 1, token, &newest).await.unwrap();
+        assert_eq!([&first.logs[0].name, &second.logs[0].name], ["m/kept", "m/new"]);
+        assert!(first.lacks_first_site && second.lacks_first_site);
+        let hasty = client.with_timeout(std::time::Duration::from_secs(1));
+        assert!(hasty.list_logs("", 0, None, &newest).await.is_err());
     });
+    for noun in ["log", "topic"] {
+        let listed = eu.quorate(&[noun, "list", "--other-site", &us.profile]);
+        let warning = String::from_utf8_lossy(&listed.stderr);
+        assert!(warning.contains("lacks the logs that no link covers"), "{listed:?}");
+        assert!(!listed.status.success(), "{listed:?}");
+    }
 }
 
 /// The name and the end of each log that is not internal.

@@ -83,6 +83,7 @@ pub(super) async fn hold_new_logs(
         scope: scope(request.patterns)?,
         excluded: checked(request.excluded)?,
         max_bytes: request.max_bytes,
+        archived_until: TimestampMs(request.archived_until_ms),
     };
     levels::needs(context, group, FormatLevel::SAFEGUARDS, "holding new logs").await?;
     context.execute(group, caller.asks(command), deadline).await?;

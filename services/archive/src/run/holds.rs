@@ -19,12 +19,12 @@ use super::{
     problem::{Problem, Trouble, warn},
     standing::StandingHolds,
 };
-use crate::groups::Missing;
+use crate::{chains, groups::Missing};
 
 /// Calls in flight. They share the leader's writes, so thousands of holds move in a second.
 const CONCURRENCY: usize = 64;
 
-/// The longest time before a log gets its hold if its retention is set after its creation.
+/// The longest time before a log gets its hold in a cluster that has no standing holds.
 const WATCH_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,6 +202,13 @@ impl<'a> Placer<'a> {
         let is_ignored =
             |log: &String| self.standing.is_cluster_too_old() && holds.copies.contains(log);
         holds.wanted.keys().filter(|log| !holds.due.contains(*log) && !is_ignored(log)).count()
+    }
+
+    /// Places the holds that last until the next run. Returns whether all calls succeeded.
+    pub async fn place_finally(&mut self) -> bool {
+        let archived_until_ms = chains::complete_until_ms(&self.archiver.chains());
+        self.standing.archived_until(archived_until_ms.unwrap_or(0));
+        self.place_all().await
     }
 
     pub async fn keep_placing(&mut self) -> Infallible {

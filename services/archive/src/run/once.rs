@@ -30,7 +30,7 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
     };
     if !matches!(done, Err(Problem::Cluster(_) | Problem::Stalled(_))) {
         watcher.look(archiver).await;
-        let are_placed = placer.place_all().await;
+        let are_placed = placer.place_finally().await;
         reporter.report().await;
         let held = placer.held() as u64;
         if held > 0 && are_placed {

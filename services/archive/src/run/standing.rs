@@ -1,4 +1,4 @@
-//! Standing holds: each group gives the archive's cursor to a new log as it creates the log.
+//! Standing holds: each group gives the archive's cursor to a log as it gets its first retention.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -14,12 +14,20 @@ pub struct StandingHolds {
     placed: BTreeSet<u32>,
     /// When a group last turned out to have a node of an older release.
     unsupported: Option<Instant>,
+    /// 0 while the archiver runs, because it then moves a new cursor within seconds.
+    archived_until_ms: u64,
 }
 
 impl StandingHolds {
     /// Such a cluster also ignores holds on a mirror's copies.
     pub fn is_cluster_too_old(&self) -> bool {
         self.unsupported.is_some()
+    }
+
+    /// The records that were appended before this time need no hold until the next run.
+    pub fn archived_until(&mut self, time_ms: u64) {
+        self.archived_until_ms = time_ms;
+        self.placed.clear();
     }
 
     /// Places them in the available groups that lack them. With `--hold-bytes 0`, it removes them.
@@ -41,6 +49,7 @@ impl StandingHolds {
                 patterns: args.logs.clone(),
                 excluded: args.exclude.clone(),
                 max_bytes: args.hold_bytes,
+                archived_until_ms: self.archived_until_ms,
             })
         });
         let answers = join_all(calls).await;

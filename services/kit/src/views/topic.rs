@@ -99,11 +99,15 @@ pub fn size(log: &LogInfo) -> u64 {
 
 /// The document of a list of topics.
 pub fn list(listing: &Listing) -> Value {
-    json!({
+    let mut document = json!({
         "topics": listing.topics.iter().map(Summary::of).collect::<Vec<_>>(),
         "stray_logs": listing.strays.iter().map(|log| &log.name).collect::<Vec<_>>(),
         "missing_groups": listing.missing_groups,
-    })
+    });
+    if listing.lacks_first_site {
+        document["lacks_first_site"] = true.into();
+    }
+    document
 }
 
 /// A topic with its partitions and consumer groups.

@@ -8,7 +8,7 @@ use super::{Cleanup, Policy, adopt, backlog, schedule, set_cleanup, sweep};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
-    attributes,
+    archive, attributes,
     codec::{Input, Malformed, Output, put_option, put_text, put_varint},
     command::{Kinds, Replicated, answer},
     copy::commands::{put_retention, read_retention},
@@ -71,7 +71,11 @@ impl Replicated for SetCleanup {
         set_cleanup(&mut log, Cleanup { policy: self.policy, first_offset: Offset(0) });
         let table = log.table.as_deref_mut().expect("a log with a policy is a table");
         table.limits.keep_deletions_ms = self.keep_deletions_ms;
+        let had_retention = log.retained.is_some();
         retention::apply::apply_to(session, name, &mut log, self.retention)?;
+        if !had_retention {
+            archive::standing::hold_existing_log(session, &self.name, &log)?;
+        }
         session.set_log(name, Some(log.clone()));
         Ok(Done::accepted(Some(&log), attributes::describe(session, &self.name, &log)?))
     }
