@@ -65,6 +65,39 @@ impl Client {
         page: Option<&str>,
         consistency: &Consistency,
     ) -> Result<AvailableLogs> {
+        let request =
+            wire::ListLogsRequest { prefix: prefix.to_owned(), page_size, ..Default::default() };
+        self.available_page(request, page, consistency).await
+    }
+
+    /// Like [`Self::list_available_logs`], but also lists the logs that the caller may only append
+    /// to. These are all logs that it may describe. Nodes before 0.9.0 leave those out.
+    ///
+    /// # Errors
+    /// As for [`Self::list_available_logs`].
+    pub async fn list_describable_logs(
+        &self,
+        prefix: &str,
+        page_size: u32,
+        page: Option<&str>,
+        consistency: &Consistency,
+    ) -> Result<AvailableLogs> {
+        let request = wire::ListLogsRequest {
+            prefix: prefix.to_owned(),
+            page_size,
+            include_appendable: true,
+            ..Default::default()
+        };
+        self.available_page(request, page, consistency).await
+    }
+
+    /// `wanted` says which logs to list, and how many.
+    async fn available_page(
+        &self,
+        wanted: wire::ListLogsRequest,
+        page: Option<&str>,
+        consistency: &Consistency,
+    ) -> Result<AvailableLogs> {
         let token = page.unwrap_or_default();
         let without_ending = token.strip_suffix(LACKS_FIRST_SITE);
         let mut parts = without_ending.unwrap_or(token).split(SEPARATOR);
@@ -73,12 +106,11 @@ impl Client {
         let skipped = parts.map(|group| group.parse().map_err(invalid));
         let skipped: Vec<u32> = skipped.collect::<Result<_>>()?;
         let request = wire::ListLogsRequest {
-            prefix: prefix.to_owned(),
-            page_size,
             page_token,
             consistency: Some(consistency.to_wire()),
             allow_partial: true,
             skip_groups: skipped.clone(),
+            ..wanted
         };
         let mut page = self.list_page(&request, consistency).await?;
         page.lacks_first_site |= without_ending.is_some();

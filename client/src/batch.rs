@@ -250,8 +250,10 @@ impl Batch {
         self.sent.as_ref()?.packed.as_ref()
     }
 
-    /// A batch that was encoded earlier.
-    pub(crate) fn encoded(bytes: Bytes, records: u32) -> Self {
+    /// For the Kafka gateway: a batch that was encoded earlier.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encoded(bytes: Bytes, records: u32) -> Self {
         Self { crc32c: crc32c::crc32c(&bytes), bytes, records, sent: None }
     }
 

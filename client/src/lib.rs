@@ -158,8 +158,8 @@ mod transport;
 mod waiting;
 
 pub use access::{
-    AccessRule, AccessToken, ChangeAccessRequest, ChangeAccessResponse, ExplainAccessResponse,
-    GetAccessResponse, Principal, TokenHash, WhoAmIResponse,
+    AccessRule, AccessToken, CallerRules, ChangeAccessRequest, ChangeAccessResponse,
+    ExplainAccessResponse, GetAccessResponse, Principal, TokenHash, WhoAmIResponse,
 };
 pub use admin::{
     Admin, BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse,

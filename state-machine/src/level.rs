@@ -173,7 +173,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Principal, 2, FormatLevel::CURSORS), // with a limit on what it stores
     (Form::Principal, 3, FormatLevel::MIRRORS), // with the action `replicate`
     (Form::Principal, 4, FormatLevel::KAFKA),   // with the action `delegate`
-    (Form::Principal, 5, FormatLevel::SAFEGUARDS), // with a rule about a topic
+    (Form::Principal, 5, FormatLevel::SAFEGUARDS), // with a rule about a topic, or the action `view`
     (Form::Access, 1, FormatLevel::ACCESS),
     (Form::Cursor, 1, FormatLevel::CURSORS),
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records

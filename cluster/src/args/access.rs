@@ -48,13 +48,14 @@ pub enum AccessCommand {
 #[command(after_help = "Examples:\n  \
     quorate access add billing --allow 'append,read:orders/*' --allow read:prices\n  \
     quorate access add shop --allow 'append,read:payments/#'\n  \
-    quorate access add monitoring --allow observe\n  \
+    quorate access add monitoring --allow observe --allow 'view:*'\n  \
     quorate access add billing --only --allow read:prices\n  \
     quorate access add billing --bytes-per-s 10m --stored-bytes 50GiB\n\n\
     A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*' \
     (orders/*), a topic with all its partitions (payments/#), or '*' alone.\n\
-    Actions on logs:     read append fence trim create delete configure replicate\n\
+    Actions on logs:     view read append fence trim create delete configure replicate\n\
     On the whole cluster, without LOGS:  observe operate access delegate admin\n\
+    view shows records, cursors and lag. read includes it, and also allows advancing cursors.\n\
     Anything that no rule allows is refused. The principal authenticates with a certificate \
     (quorate cert client) or a token (quorate access token).")]
 pub struct AddPrincipalArgs {
@@ -147,8 +148,8 @@ pub struct CopyPrincipalsArgs {
 pub struct ExplainArgs {
     /// The principal's name
     pub name: String,
-    /// The action: read, append, fence, trim, create, delete, configure, replicate, observe, operate,
-    /// access, delegate or admin
+    /// The action: view, read, append, fence, trim, create, delete, configure, replicate, observe,
+    /// operate, access, delegate or admin
     pub action: String,
     /// The log's name, for actions on logs
     pub log: Option<String>,

@@ -11,6 +11,7 @@ use quorate_proto::v1::{
     SetReadLevelResponse, TrimLogRequest, TrimLogResponse, log_service_client::LogServiceClient,
 };
 use quorate_state_machine::{
+    access::Action,
     command::{CreateLog, DeleteLog, EndProducer, Fence, SetReadLevel, TrimLog},
     level::FormatLevel,
     limits, lineage,
@@ -287,6 +288,12 @@ pub(super) async fn list(
     {
         return Err(error);
     }
+    let is_visible = |log: &str| -> Result<bool, ApiError> {
+        let access = &context.access;
+        Ok(access.may_see(context, caller, log)?
+            || (request.include_appendable
+                && access.may(context, caller, Action::Append, Some(log))?))
+    };
     let mut headers = Vec::with_capacity(layout.groups() as usize);
     for (group, view) in local {
         if !crate::layout::covers(layout, view.state.share()) {
@@ -301,9 +308,7 @@ pub(super) async fn list(
             let last_page = logs.len() < page;
             after = logs.last().map(|log| log.name.clone());
             for log in logs {
-                if layout.group_of(log.name.as_str()) == group.0
-                    && context.access.may_see(context, caller, log.name.as_str())?
-                {
+                if layout.group_of(log.name.as_str()) == group.0 && is_visible(log.name.as_str())? {
                     found.push((group, log));
                     visible += 1;
                 }

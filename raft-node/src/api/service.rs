@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use quorate_proto::v1::{self as wire, log_service_server::LogService};
-use quorate_state_machine::access::Action;
+use quorate_state_machine::{
+    access::Action,
+    cursor::{KAFKA_PREFIX, PROGRESS_PREFIX, TRANSACTION_PREFIX},
+};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
@@ -210,31 +213,38 @@ needs! {
     wire::SetRetentionRequest => Configure on name;
     wire::SetAttributesRequest => Configure on name;
     wire::EndProducerRequest => Append on log;
-    wire::ReadRequest => Read on log, only_reads;
-    wire::TailRequest => Read on log, is_relayed;
-    wire::GetKeysRequest => Read on log, only_reads;
-    wire::ScanTableRequest => Read on log, only_reads;
+    wire::ReadRequest => View on log, only_reads;
+    wire::TailRequest => View on log, is_relayed;
+    wire::GetKeysRequest => View on log, only_reads;
+    wire::ScanTableRequest => View on log, only_reads;
     wire::SetTableLimitsRequest => Configure on name;
-    wire::DescribeCursorsRequest => Read on log, only_reads;
+    wire::DescribeCursorsRequest => View on log, only_reads;
     wire::AssignPartitionRequest => Read on log;
     wire::SetCursorRequest => Configure on log;
     wire::CommitCursorRequest => Read on log;
 }
 
-/// Readers commit the offsets of their Kafka groups, and may delete them.
+/// Readers commit the offsets of their Kafka groups, and may delete them. Writers may delete the progress of their
+/// Kafka transactions.
 impl Needs for wire::DeleteCursorRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         needs.push((Action::Configure, Some(self.log.as_str())));
     }
 
     fn instead(&self) -> Option<Action> {
-        self.cursor.starts_with(quorate_state_machine::cursor::KAFKA_PREFIX).then_some(Action::Read)
+        if self.cursor.starts_with(KAFKA_PREFIX) {
+            Some(Action::Read)
+        } else if self.cursor.starts_with(TRANSACTION_PREFIX) {
+            Some(Action::Append)
+        } else {
+            None
+        }
     }
 }
 
 /// A cursor that keeps a writer's progress belongs to those who may append.
 fn on_cursor<'a>(log: &'a str, cursor: &str) -> Need<'a> {
-    let is_progress = cursor.starts_with(quorate_state_machine::cursor::PROGRESS_PREFIX);
+    let is_progress = cursor.starts_with(PROGRESS_PREFIX);
     (if is_progress { Action::Append } else { Action::Read }, Some(log))
 }
 
@@ -247,7 +257,7 @@ impl Needs for wire::ClaimRequest {
 /// A writer has to know the log's incarnation, and gets its offsets with each answer.
 impl Needs for wire::DescribeLogRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
-        needs.push((Action::Read, Some(self.name.as_str())));
+        needs.push((Action::View, Some(self.name.as_str())));
     }
 
     fn instead(&self) -> Option<Action> {
@@ -259,7 +269,7 @@ impl Needs for wire::DescribeLogRequest {
     }
 }
 
-/// The answer leaves out the logs that the caller may not read.
+/// The answer leaves out the logs that the caller may not view.
 impl Needs for wire::ListLogsRequest {
     fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
 

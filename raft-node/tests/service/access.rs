@@ -203,6 +203,11 @@ async fn a_principal_that_may_append_can_describe_the_log_but_not_read_it() {
     assert!(described.into_inner().log.expect("a log").incarnation > 0);
     logs.append(by("sender", append("prices"))).await.expect("it may");
     refused(logs.describe_log(by("sender", describe("orders/eu"))).await, ErrorKind::NotAllowed);
+    for (include_appendable, expected) in [(false, &[][..]), (true, &["prices"])] {
+        let list = ListLogsRequest { include_appendable, ..Default::default() };
+        let listed = logs.list_logs(by("sender", list)).await.unwrap().into_inner().logs;
+        assert_eq!(listed.iter().map(|log| log.name.as_str()).collect::<Vec<_>>(), expected);
+    }
     let read = logs.read(by("sender", all("prices", Level::Eventual))).await;
     refused(read.map(drop), ErrorKind::NotAllowed);
 }

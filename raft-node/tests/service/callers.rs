@@ -194,6 +194,63 @@ async fn a_delegate_has_the_other_principals_logs_and_no_power_over_the_cluster(
     assert_eq!(who("till").await, Some(("till".to_owned(), false)));
     assert_eq!(who("root").await, Some(("root".to_owned(), true)));
     assert_eq!(who("nobody").await, None);
+
+    let request = acting_for("till", by("gate", admin::WhoAmIRequest {}));
+    let answer = cluster.admin(leader).who_am_i(request).await.expect("till exists").into_inner();
+    let rules = principal("till", &[("create", "sales")]).rules;
+    assert_eq!(answer.rules, Some(admin::CallerRules { rules }));
+}
+
+#[tokio::test]
+async fn a_viewer_is_served_only_by_rpcs_that_change_nothing() {
+    let (cluster, leader) = closed("").await;
+    let viewer = principal("viewer", &[("view", "prices")]);
+    change(&cluster, leader, "root", vec![viewer], &[]).await.expect("the administrator");
+    let mut requests = requests();
+    let mut served = Vec::new();
+    for (path, name) in rpcs().into_iter().filter(|(_, name)| !name.starts_with("Join")) {
+        let message = requests.remove(&*name).unwrap_or_else(|| panic!("no request for {path}"));
+        let channel = cluster.channel_for(leader, &path);
+        let refusal = refusal(channel, &path, by("viewer", message)).await;
+        if refusal.is_none_or(|refusal| refusal.kind() != ErrorKind::NotAllowed) {
+            served.push(name);
+        }
+    }
+    served.sort();
+    let expected = [
+        "DescribeCursors",
+        "DescribeLog",
+        "Export",
+        "GetKeys",
+        "ListLinks",
+        "ListLogs",
+        "Read",
+        "ReadMany",
+        "ScanTable",
+        "Tail",
+        "TailMany",
+        "WhoAmI",
+    ];
+    assert_eq!(served, expected);
+}
+
+#[tokio::test]
+async fn a_writer_may_delete_only_the_progress_of_transactions() {
+    let (cluster, leader) = closed("").await;
+    let writer = principal("writer", &[("create,append", "sales")]);
+    change(&cluster, leader, "root", vec![writer], &[]).await.expect("the administrator");
+    let create = wire::CreateLogRequest { name: "sales".to_owned(), ..Default::default() };
+    cluster.logs(leader).create_log(by("writer", create)).await.expect("it may create the log");
+    let delete = async |cursor: &str| {
+        let (log, cursor) = ("sales".to_owned(), cursor.to_owned());
+        let request = wire::DeleteCursorRequest { log, cursor, ..Default::default() };
+        let answer = cluster.logs(leader).delete_cursor(by("writer", request)).await;
+        answer.map(drop).map_err(|status| detail(&status).kind())
+    };
+    assert_eq!(delete("_progress.txn.7.1").await, Ok(()));
+    for other in ["_progress.7", "_progress.txn", "kafka:g", "billing"] {
+        assert_eq!(delete(other).await, Err(ErrorKind::NotAllowed), "{other}");
+    }
 }
 
 #[tokio::test]

@@ -23,8 +23,8 @@ const SET_ACCESS_STORED: u8 = 15;
 const SET_ACCESS_REPLICATE: u8 = 32;
 /// [`SET_ACCESS_REPLICATE`], with the action `delegate`.
 const SET_ACCESS_DELEGATE: u8 = 42;
-/// [`SET_ACCESS_DELEGATE`], with rules about topics.
-const SET_ACCESS_TOPICS: u8 = 62;
+/// [`SET_ACCESS_DELEGATE`], with rules about topics and the action `view`.
+const SET_ACCESS_SAFEGUARDS: u8 = 62;
 
 /// A change of the table of principals.
 ///
@@ -60,13 +60,13 @@ impl AccessChange {
         (SET_ACCESS_STORED, FormatLevel::CURSORS),
         (SET_ACCESS_REPLICATE, FormatLevel::MIRRORS),
         (SET_ACCESS_DELEGATE, FormatLevel::KAFKA),
-        (SET_ACCESS_TOPICS, FormatLevel::SAFEGUARDS),
+        (SET_ACCESS_SAFEGUARDS, FormatLevel::SAFEGUARDS),
     ];
 
     fn kind(&self) -> u8 {
         let mut principals = self.changes.iter().filter_map(|(_, new)| new.as_ref());
-        if principals.clone().any(Principal::names_a_topic) {
-            SET_ACCESS_TOPICS
+        if principals.clone().any(Principal::needs_safeguards) {
+            SET_ACCESS_SAFEGUARDS
         } else if principals.clone().any(|new| new.names(Action::Delegate)) {
             SET_ACCESS_DELEGATE
         } else if principals.clone().any(|new| new.names(Action::Replicate)) {

@@ -76,8 +76,8 @@ const FORM_REPLICATE: u8 = 3;
 /// Like [`FORM_REPLICATE`], with the action `delegate`.
 const FORM_DELEGATE: u8 = 4;
 
-/// Like [`FORM_DELEGATE`], with a rule about a topic.
-const FORM_TOPIC: u8 = 5;
+/// Like [`FORM_DELEGATE`], with a rule about a topic or the action `view`.
+const FORM_SAFEGUARDS: u8 = 5;
 
 /// The row about the table as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -209,10 +209,15 @@ impl Principal {
         self.rules.iter().any(|rule| matches!(rule.logs, Logs::Topic(_)))
     }
 
+    /// Whether its rules need [`FormatLevel::SAFEGUARDS`](crate::level::FormatLevel::SAFEGUARDS).
+    pub(super) fn needs_safeguards(&self) -> bool {
+        self.names_a_topic() || self.names(Action::View)
+    }
+
     /// The form that its rules require, if the first two don't suffice.
     fn form_of_rules(&self) -> Option<u8> {
-        if self.names_a_topic() {
-            return Some(FORM_TOPIC);
+        if self.needs_safeguards() {
+            return Some(FORM_SAFEGUARDS);
         }
         let forms = [(Action::Delegate, FORM_DELEGATE), (Action::Replicate, FORM_REPLICATE)];
         forms.into_iter().find(|(action, _)| self.names(*action)).map(|(_, form)| form)
@@ -265,7 +270,9 @@ impl Principal {
     /// Reads a principal and leaves `input` after it.
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let form = match input.u8()? {
-            known @ (FORM | FORM_STORED | FORM_REPLICATE | FORM_DELEGATE | FORM_TOPIC) => known,
+            known @ (FORM | FORM_STORED | FORM_REPLICATE | FORM_DELEGATE | FORM_SAFEGUARDS) => {
+                known
+            }
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let mut this = Self::default();
@@ -280,7 +287,7 @@ impl Principal {
                 0 if name.is_empty() => Logs::All,
                 1 => Logs::Named(name.into()),
                 2 if name.ends_with(SEPARATORS) => Logs::Below(name.into()),
-                3 if form == FORM_TOPIC => Logs::Topic(name.into()),
+                3 if form == FORM_SAFEGUARDS => Logs::Topic(name.into()),
                 _ => return Err(Malformed("a rule about no logs")),
             };
             if logs != Logs::All && check_log_name(name).is_err() {

@@ -34,7 +34,9 @@ macro_rules! actions {
 
 // The bits are stored: none is used twice or changes its meaning.
 actions! {
-    /// Read records, and describe logs.
+    /// Read records, and describe logs and their cursors. No command needs it, so it changes nothing.
+    View = 13, "view", true;
+    /// What `view` allows, and consume: create, claim and advance cursors.
     Read = 0, "read", true;
     /// Append records; end a producer.
     Append = 1, "append", true;
@@ -73,10 +75,12 @@ impl fmt::Display for Action {
 pub struct Actions(pub(super) u16);
 
 impl Actions {
-    /// Whether `action` is one of them, or all are.
+    /// Whether `action` is one of them, or one of them includes it: `admin` includes every action, and `read`
+    /// includes `view`.
     #[must_use]
     pub fn allow(self, action: Action) -> bool {
-        self.0 & (action.bit() | Action::Admin.bit()) != 0
+        let has = |action: Action| self.0 & action.bit() != 0;
+        has(action) || has(Action::Admin) || (action == Action::View && has(Action::Read))
     }
 
     /// The actions, in the order of [`Action::ALL`].

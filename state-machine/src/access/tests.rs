@@ -41,6 +41,18 @@ fn rules_allow_what_they_name_and_nothing_else() {
 }
 
 #[test]
+fn read_includes_view_also_for_granting() {
+    use Action::{Read, View};
+    let (reader, viewer) = (principal(&[(&[Read], "a/*")]), principal(&[(&[View], "a/*")]));
+    assert!(reader.may(View, Some("a/b")) && !reader.may(View, Some("b")));
+    let allowed = Action::ALL.iter().filter(|action| viewer.may(**action, Some("a/b")));
+    assert_eq!(allowed.collect::<Vec<_>>(), [&View]);
+    assert!(reader.covers(&viewer) && !viewer.covers(&reader));
+    // Principals that only name `read` keep the form that every release can decode.
+    assert!(viewer.needs_safeguards() && !reader.needs_safeguards());
+}
+
+#[test]
 fn a_prefix_ends_with_a_separator() {
     for good in ["*", "a", "a/*", "a:b.*", "a/b", "a/#"] {
         assert_eq!(Logs::parse(good).unwrap().to_string(), good);
@@ -114,7 +126,7 @@ proptest! {
 
     #[test]
     fn a_row_reads_back_and_damage_is_no_panic(
-        rules in prop::collection::vec((0..1_u16 << 11, logs()), 0..9),
+        rules in prop::collection::vec((0..1_u16 << 14, logs()), 0..9),
         expires in prop::collection::vec(any::<u64>(), 0..=MAX_TOKENS),
         quota in any::<Option<u64>>(),
         stored_bytes in any::<Option<u64>>(),

@@ -332,9 +332,13 @@ impl Replicated for DeleteCursor {
     fn permission(&self) -> Permission<'_> {
         let permission = Permission::on_log(Action::Configure, &self.id.log)
             .on_audit_log_since(FormatLevel::SEALS);
-        match self.id.name.as_str().starts_with(KAFKA_PREFIX) {
-            true => permission.or_since(Action::Read, FormatLevel::KAFKA),
-            false => permission,
+        let name = self.id.name.as_str();
+        if name.starts_with(KAFKA_PREFIX) {
+            permission.or_since(Action::Read, FormatLevel::KAFKA)
+        } else if name.starts_with(super::TRANSACTION_PREFIX) {
+            permission.or_since(Action::Append, FormatLevel::SAFEGUARDS)
+        } else {
+            permission
         }
     }
 

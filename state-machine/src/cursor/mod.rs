@@ -63,6 +63,9 @@ use crate::{
 /// Cursors whose names begin with this keep a writer's progress in their state. They are no consumers.
 pub const PROGRESS_PREFIX: &str = "_progress.";
 
+/// The progress of publishing a Kafka transaction. Each transaction has its own cursor, so writers may also delete them.
+pub const TRANSACTION_PREFIX: &str = "_progress.txn.";
+
 /// Only cursors whose names begin with this can be committed. Readers may also delete them.
 pub const KAFKA_PREFIX: &str = "kafka:";
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use proptest::{
     collection::{btree_map, vec},
     option,
@@ -14,9 +15,10 @@ use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
     command::{
-        AccessChange, AppendPart, Command, CreateLog, DeleteLog, Fence, MarkDigest, RaiseLevel,
-        SetReadLevel, TrimLog,
+        AccessChange, AppendPart, Command, CommitCursor, CreateLog, CursorId, DeleteLog, Fence,
+        MarkDigest, RaiseLevel, SetReadLevel, TrimLog,
     },
+    cursor::CursorName,
     level::FormatLevel,
     outcome::{Outcome, Refused},
     types::{AccessRevision, Batch, LogIndex, LogName, LogPoint, Offset, Term},
@@ -50,6 +52,7 @@ enum Ask {
 /// The table, and nothing else.
 #[derive(Default)]
 struct Plain {
+    level: FormatLevel,
     revision: u64,
     enforced: bool,
     rules: BTreeMap<&'static str, Rules>,
@@ -63,7 +66,8 @@ fn may(rules: &Rules, action: Action, log: Option<&str>) -> bool {
             (Some(log), None) => log == *pattern,
             (None, _) => false,
         };
-        here && (actions.contains(&action) || actions.contains(&Action::Admin))
+        let is_included = action == Action::View && actions.contains(&Action::Read);
+        here && (actions.contains(&action) || actions.contains(&Action::Admin) || is_included)
     })
 }
 
@@ -104,6 +108,11 @@ impl Plain {
             });
         }
         if let Some(giver) = by.map(|name| &self.rules[name]) {
+            let only_administrators_may =
+                self.level >= FormatLevel::SEALS && *enforced != self.enforced;
+            if only_administrators_may && !may(giver, Action::Admin, None) {
+                return refuse((Action::Admin, None));
+            }
             let old = changes.keys().filter_map(|name| self.rules.get(name));
             let touched = old.chain(changes.values().flatten());
             if !touched.into_iter().all(|rules| covers(giver, rules)) {
@@ -184,14 +193,19 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
         Action::Configure => {
             Command::SetReadLevel(SetReadLevel { name: log, read_level: None, incarnation })
         }
+        Action::Read => {
+            let name = CursorName::new("kafka:g").expect("a valid name");
+            let id = CursorId { log, incarnation, name };
+            CommitCursor { id, offset: Offset(0), epoch: 0, state: Bytes::new() }.into()
+        }
         other => unreachable!("no command needs {other} on a log"),
     }
 }
 
-fn rules() -> impl Strategy<Value = Rules> {
-    // These histories stay at the level that introduced principals.
-    let later = [Action::Replicate, Action::Delegate];
-    let all: Vec<Action> = Action::ALL.iter().copied().filter(|a| !later.contains(a)).collect();
+fn rules(level: FormatLevel) -> impl Strategy<Value = Rules> {
+    let later = [Action::View, Action::Replicate, Action::Delegate];
+    let exists = |action: &Action| level == FormatLevel::HIGHEST || !later.contains(action);
+    let all: Vec<Action> = Action::ALL.iter().copied().filter(exists).collect();
     let rule = (subsequence(all, 1..4), select(&PATTERNS[..])).prop_map(|(actions, logs)| {
         // Actions that concern the cluster are allowed for all logs at once.
         let whole = actions.iter().any(|action| !action.concerns_logs());
@@ -200,12 +214,16 @@ fn rules() -> impl Strategy<Value = Rules> {
     vec(rule, 0..3)
 }
 
-fn ask() -> impl Strategy<Value = Ask> {
-    let others = [Action::Create, Action::Delete, Action::Trim, Action::Fence, Action::Configure];
-    let changes = btree_map(select(&NAMES[..]), option::weighted(0.8, rules()), 1..3);
+fn ask(level: FormatLevel) -> impl Strategy<Value = Ask> {
+    let mut others =
+        vec![Action::Create, Action::Delete, Action::Trim, Action::Fence, Action::Configure];
+    if level >= FormatLevel::KAFKA {
+        others.push(Action::Read);
+    }
+    let changes = btree_map(select(&NAMES[..]), option::weighted(0.8, rules(level)), 1..3);
     prop_oneof![
         8 => subsequence(LOGS.to_vec(), 1..4).prop_map(|logs| Ask::OnLogs(Action::Append, logs)),
-        4 => (select(others.to_vec()), select(&LOGS[..]))
+        4 => (select(others), select(&LOGS[..]))
             .prop_map(|(action, log)| Ask::OnLogs(action, vec![log])),
         1 => Just(Ask::Mark),
         4 => (changes, proptest::bool::weighted(0.9), proptest::bool::weighted(0.1))
@@ -218,17 +236,25 @@ fn by() -> impl Strategy<Value = Option<&'static str>> {
     option::weighted(0.9, prop_oneof![1 => Just("root"), 4 => select(&NAMES[..])])
 }
 
+/// The commands of one entry, with their callers.
+type Entry = Vec<(Option<&'static str>, Ask)>;
+
+/// A history at the level that introduced principals, or at the highest.
+fn history() -> impl Strategy<Value = (FormatLevel, Vec<Entry>)> {
+    select(vec![FormatLevel::ACCESS, FormatLevel::HIGHEST])
+        .prop_flat_map(|level| (Just(level), vec(vec((by(), ask(level)), 1..5), 1..40)))
+}
+
 /// Raises the level, and makes `root` an administrator.
-fn first(plain: &mut Plain) -> Vec<Command> {
+fn first(plain: &mut Plain, level: FormatLevel) -> Vec<Command> {
     let root = vec![(vec![Action::Admin], "*")];
     let changes = BTreeMap::from([("root", Some(root))]);
     let ask = Ask::Change { changes, enforced: true, stale: false };
     let change = command(plain, &ask);
     assert_eq!(plain.decide(None, 1, &ask), None);
-    vec![
-        Command::RaiseLevel(RaiseLevel { level: FormatLevel::ACCESS, version: "0.3.0".to_owned() }),
-        change,
-    ]
+    let version = level.version().expect("a known level").to_owned();
+    plain.level = level;
+    vec![Command::RaiseLevel(RaiseLevel { level, version }), change]
 }
 
 proptest! {
@@ -236,11 +262,11 @@ proptest! {
 
     #[test]
     fn a_command_is_allowed_by_the_rules_of_its_entry(
-        entries in vec(vec((by(), ask()), 1..5), 1..40),
+        (level, entries) in history(),
         cuts in vec(any::<bool>(), 41),
     ) {
         let mut plain = Plain::default();
-        let mut streams = vec![first(&mut plain)];
+        let mut streams = vec![first(&mut plain, level)];
         let mut expected = vec![vec![None; 2]];
         for (index, asks) in (2..).zip(&entries) {
             let (mut commands, mut refusals) = (Vec::new(), Vec::new());

@@ -29,7 +29,8 @@ fn rule(actions: &[Action], logs: &str) -> Rule {
 
 fn principal() -> impl Strategy<Value = Principal> {
     let limit = || option::weighted(0.7, 1..4_u64);
-    let actions = subsequence(vec![Action::Read, Action::Append, Action::Create], 1..3);
+    let actions =
+        subsequence(vec![Action::View, Action::Read, Action::Append, Action::Create], 1..3);
     let rules = vec((actions, select(vec!["*", "a", "a/*"])), 0..3);
     let of_cluster = select(vec![Action::Access, Action::Access, Action::Access, Action::Operate]);
     (rules, of_cluster, [limit(), limit(), limit()]).prop_map(|(rules, of_cluster, limits)| {

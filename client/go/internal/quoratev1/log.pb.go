@@ -2957,9 +2957,12 @@ type ListLogsRequest struct {
 	// ignore this.
 	AllowPartial bool `protobuf:"varint,5,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
 	// With `allow_partial`: `missing_groups` of the previous page. These groups are not asked again.
-	SkipGroups    []uint32 `protobuf:"varint,6,rep,packed,name=skip_groups,json=skipGroups,proto3" json:"skip_groups,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SkipGroups []uint32 `protobuf:"varint,6,rep,packed,name=skip_groups,json=skipGroups,proto3" json:"skip_groups,omitempty"`
+	// Also lists the logs that the caller may only append to, and so all that DescribeLog shows it.
+	// Releases before 0.9.0 ignore this.
+	IncludeAppendable bool `protobuf:"varint,7,opt,name=include_appendable,json=includeAppendable,proto3" json:"include_appendable,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListLogsRequest) Reset() {
@@ -3032,6 +3035,13 @@ func (x *ListLogsRequest) GetSkipGroups() []uint32 {
 		return x.SkipGroups
 	}
 	return nil
+}
+
+func (x *ListLogsRequest) GetIncludeAppendable() bool {
+	if x != nil {
+		return x.IncludeAppendable
+	}
+	return false
 }
 
 type ListLogsResponse struct {
@@ -8843,7 +8853,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vconsistency\x18\x02 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\"l\n" +
 	"\x13DescribeLogResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12.\n" +
-	"\x06header\x18\x02 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xe6\x01\n" +
+	"\x06header\x18\x02 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\x95\x02\n" +
 	"\x0fListLogsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -8852,7 +8862,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vconsistency\x18\x04 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12#\n" +
 	"\rallow_partial\x18\x05 \x01(\bR\fallowPartial\x12\x1f\n" +
 	"\vskip_groups\x18\x06 \x03(\rR\n" +
-	"skipGroups\"\xb1\x01\n" +
+	"skipGroups\x12-\n" +
+	"\x12include_appendable\x18\a \x01(\bR\x11includeAppendable\"\xb1\x01\n" +
 	"\x10ListLogsResponse\x12'\n" +
 	"\x04logs\x18\x01 \x03(\v2\x13.quorate.v1.LogInfoR\x04logs\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x120\n" +

@@ -136,7 +136,8 @@ type LogServiceClient interface {
 	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor. Requires
 	// format level 12.
 	CommitCursor(ctx context.Context, in *CommitCursorRequest, opts ...grpc.CallOption) (*CommitCursorResponse, error)
-	// Deletes a cursor. Its workers lose their claims.
+	// Deletes a cursor. Its workers lose their claims. From format level 14 on, the permission `append` is enough for
+	// cursors whose names begin with "_progress.txn.".
 	DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error)
 	// Reads up to the current end of the log. The first message always has a header.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
@@ -554,7 +555,8 @@ type LogServiceServer interface {
 	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor. Requires
 	// format level 12.
 	CommitCursor(context.Context, *CommitCursorRequest) (*CommitCursorResponse, error)
-	// Deletes a cursor. Its workers lose their claims.
+	// Deletes a cursor. Its workers lose their claims. From format level 14 on, the permission `append` is enough for
+	// cursors whose names begin with "_progress.txn.".
 	DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error)
 	// Reads up to the current end of the log. The first message always has a header.
 	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error

@@ -92,7 +92,8 @@ fn unknown(name: &str) -> Failure {
 /// Adds what `rule` allows. There is one rule for the same logs, with its actions in the order of the
 /// cluster.
 fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
-    const ORDER: [&str; 13] = [
+    const ORDER: [&str; 14] = [
+        "view",
         "read",
         "append",
         "fence",

@@ -142,6 +142,11 @@ impl Caller {
 }
 
 fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError {
+    // Command lines of every release turn this message into a rule to add, and only `read` exists at every format level.
+    let (action, narrower) = match action {
+        Action::View => (Action::Read, "; for this call, the action view is enough"),
+        action => (*action, ""),
+    };
     let on_log = |log: &str| match (patterns::topic_in(log), topics::split_name(log)) {
         (Some(topic), _) => {
             format!(
@@ -155,7 +160,7 @@ fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError {
         _ => format!("{action} on log {log:?}"),
     };
     let what = log.map_or_else(|| action.to_string(), on_log);
-    ApiError::of(ErrorKind::NotAllowed, format!("no rule allows {principal:?} to {what}"))
+    ApiError::of(ErrorKind::NotAllowed, format!("no rule allows {principal:?} to {what}{narrower}"))
 }
 
 /// A delegate may use logs as any principal, but never gets a principal's power over the cluster.
@@ -397,14 +402,14 @@ impl Access {
         self.spent.charge(principal, quotas, command.plain_len(), self.clock.boot())
     }
 
-    /// Whether a caller may read this log; for lists, which leave out the others.
+    /// Whether a caller may view this log; for lists, which leave out the others.
     pub(super) fn may_see(
         &self,
         context: &Context,
         caller: &Caller,
         log: &str,
     ) -> Result<bool, ApiError> {
-        self.may(context, caller, Action::Read, Some(log))
+        self.may(context, caller, Action::View, Some(log))
     }
 
     /// The same for any action.

@@ -319,7 +319,9 @@ impl Admin {
         };
         let name = caller.principal.as_ref().or(caller.shown.as_ref());
         let principal = caller.principal.as_ref().and_then(|name| table.principals.get(name));
+        let rules = principal.iter().flat_map(|principal| &principal.rules).map(wire_rule);
         Ok(wire::WhoAmIResponse {
+            rules: Some(wire::CallerRules { rules: rules.collect() }),
             links: crate::api::sites::roles(&self.context, principal)?,
             name: name.map(ToString::to_string).unwrap_or_default(),
             administrator,
@@ -391,6 +393,7 @@ impl Admin {
             (limits_storage, FormatLevel::CURSORS, "a limit on stored bytes"),
             (names(Action::Replicate), FormatLevel::MIRRORS, "the action replicate"),
             (names(Action::Delegate), FormatLevel::KAFKA, "the action delegate"),
+            (names(Action::View), FormatLevel::SAFEGUARDS, "the action view"),
             (new().any(|new| new.names_a_topic()), FormatLevel::SAFEGUARDS, "a rule about a topic"),
         ];
         for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {

@@ -150,8 +150,8 @@ impl Needs for HoldNewLogsRequest {
 
 impl Needs for InspectRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
-        needs.extend(on_patterns(Action::Read, &self.patterns));
-        needs.extend(self.with_rules.then_some((Action::Read, Some(AUDIT_LOG))));
+        needs.extend(on_patterns(Action::View, &self.patterns));
+        needs.extend(self.with_rules.then_some((Action::View, Some(AUDIT_LOG))));
     }
 
     fn instead(&self) -> Option<Action> {

@@ -86,7 +86,7 @@ needs! {
 /// incomplete.
 impl Needs for wire::Open {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
-        needs.extend(self.patterns.iter().map(|pattern| (Action::Read, Some(pattern.as_str()))));
+        needs.extend(self.patterns.iter().map(|pattern| (Action::View, Some(pattern.as_str()))));
     }
 
     fn instead(&self) -> Option<Action> {

@@ -47,5 +47,8 @@ pub fn is_operator(principal: &Principal) -> bool {
 #[must_use]
 pub fn may(principal: &Principal, action: &str, log: &str) -> bool {
     let rules = principal.rules.iter().filter(|rule| patterns::matches(&rule.logs, log));
-    rules.flat_map(|rule| &rule.actions).any(|named| named == action || named == "admin")
+    let includes = |named: &String| {
+        named == action || named == "admin" || (named == "read" && action == "view")
+    };
+    rules.flat_map(|rule| &rule.actions).any(includes)
 }

@@ -20,7 +20,8 @@ const BROKERS_LOG: &str = "_kafka/brokers";
 /// A runner's token is reported this long before it expires.
 const EXPIRY_WARNING_MS: u64 = 14 * 24 * 3_600_000;
 
-const LOG_ACTIONS: [&str; 7] = ["read", "append", "fence", "trim", "create", "delete", "configure"];
+const LOG_ACTIONS: [&str; 8] =
+    ["view", "read", "append", "fence", "trim", "create", "delete", "configure"];
 
 /// The first answer of any node. `None` if the caller may not see the principals.
 pub async fn read(site: &Site) -> Result<Option<GetAccessResponse>> {
