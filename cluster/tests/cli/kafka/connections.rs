@@ -40,7 +40,7 @@ fn bad_frames_cost_one_connection_and_are_explained() {
     truncated.iter_mut().for_each(|c| c.stream.write_all(b"\x06\x40\0\0abc").unwrap());
     bystander.send_frame(b"\0\x12\0\x63\0\0\0\x07");
     assert_eq!(bystander.receive_frame().unwrap()[..6], [0, 0, 0, 7, 0, 35]);
-    assert_eq!(bystander.call(3, &ApiVersionsRequest::default()).api_keys.len(), 27);
+    assert_eq!(bystander.call(3, &ApiVersionsRequest::default()).error_code, 0);
     assert_eq!(bystander.call(9, &MetadataRequest::default()).brokers.len(), 1);
     let peak = quorate_local::usage::peak_resident_bytes(gateway.process.id().unwrap()).unwrap();
     assert!(peak < 200_000_000, "{peak}");

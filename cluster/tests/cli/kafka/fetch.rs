@@ -32,6 +32,8 @@ const MIB: i32 = 1024 * 1024;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const HIGHEST: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
 
 /// The longest wait that the gateway grants. Tests that use it must be woken.
 const LONG_WAIT_MS: i32 = 30_000;
@@ -191,6 +193,10 @@ fn a_fetch_inside_a_batch_returns_its_records(sdk: &Sdk, connection: &mut Connec
     }
     assert_eq!(list(connection, "plain", EARLIEST), Ok((4, -1)));
     assert_eq!(list(connection, "plain", LATEST), Ok((6, -1)));
+    assert_eq!(list_in(8, connection, "plain", EARLIEST_LOCAL), Ok((4, -1)));
+    assert_eq!(list_in(9, connection, "plain", LATEST_TIERED), Ok((-1, -1)));
+    let unsupported = Err(ResponseError::UnsupportedVersion.code());
+    assert_eq!(list_in(8, connection, "plain", LATEST_TIERED), unsupported);
     let answer = fetch(connection, &waiting("plain", &[6, 0], LONG_WAIT_MS));
     assert_eq!(error(&answer[1]), Some(ResponseError::UnknownTopicOrPartition));
 
@@ -465,6 +471,9 @@ fn expired_records_come_from_the_archive_up_to_a_gap() {
     let gateway = Gateway::start(&log.cluster, &[]);
     let connection = &mut gateway.connect();
     assert_eq!(list(connection, "l", EARLIEST), Ok((0, -1)));
+    let (local, _) = list_in(10, connection, "l", EARLIEST_LOCAL).unwrap();
+    assert_eq!(local, 30);
+    assert_eq!(list_in(10, connection, "l", LATEST_TIERED), Ok((local - 1, -1)));
     assert_eq!(list(connection, "l", 1).unwrap().0, 0);
     assert_eq!(list(connection, "l", i64::MAX), Ok((-1, -1)));
     let data = fetch_one(connection, "l", 2, MIB);

@@ -57,7 +57,7 @@ fn request_of(log: &str, records: &[Record]) -> ProduceRequest {
     ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![data])
 }
 
-fn request(log: &str, numbered: Numbered, values: &[&str]) -> ProduceRequest {
+pub(super) fn request(log: &str, numbered: Numbered, values: &[&str]) -> ProduceRequest {
     request_of(log, &records(numbered, values))
 }
 
@@ -146,7 +146,7 @@ fn settings_and_refusals_take_effect() {
 
     assert_eq!(client.append("small", NO_ID, &[&"x".repeat(100)]), Err(MessageTooLarge));
     assert_eq!(client.append("small/1", NO_ID, &["x"]), Err(UnknownTopicOrPartition));
-    for version in 3..=9 {
+    for version in 3..=12 {
         let answer = client.call(version, &request("small", NO_ID, &["x"]));
         assert_eq!(answer.responses[0].partition_responses[0].log_append_time_ms, -1);
         assert_eq!(outcome(answer), Ok(i64::from(version) - 3));

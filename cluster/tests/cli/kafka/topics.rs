@@ -187,7 +187,7 @@ fn a_topic_survives_new_incarnations(Site { a, b, logs, .. }: &mut Site) {
 
 fn every_version_is_answered(Site { a, gateways, cluster, .. }: &mut Site) {
     cluster.wait("both brokers", |_| gateways[0].brokers().len() == 2);
-    for version in 0..=9 {
+    for version in 0..=13 {
         let metadata = a.0.call(version, &lookup("t", true));
         let leader = metadata.topics[0].partitions[1].leader_id;
         assert!(metadata.brokers.iter().any(|broker| broker.node_id == leader));

@@ -148,6 +148,7 @@ fn for_consumers(error: ResponseError) -> ResponseError {
         | Kafka::FencedLeaderEpoch
         | Kafka::UnknownLeaderEpoch
         | Kafka::UnknownTopicOrPartition
+        | Kafka::UnknownTopicId
         | Kafka::TopicAuthorizationFailed => error,
         Kafka::InvalidTopicException => Kafka::UnknownTopicOrPartition,
         Kafka::CorruptMessage => Kafka::UnknownServerError,
@@ -172,6 +173,7 @@ mod tests {
         let expected = [
             Kafka::OffsetOutOfRange,
             Kafka::UnknownTopicOrPartition,
+            Kafka::UnknownTopicId,
             Kafka::TopicAuthorizationFailed,
             Kafka::FencedLeaderEpoch,
             Kafka::UnknownLeaderEpoch,

@@ -35,6 +35,12 @@ const EARLIEST: i64 = -2;
 /// The timestamp that stands for the highest one in a log.
 const HIGHEST: i64 = -3;
 
+/// The timestamps of tiered storage, which here is a log's archive reads. They stand for the first
+/// offset in the cluster, the last one before it, and again the first that the archive doesn't serve.
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
 /// A search through a large table takes a while. Java's clients wait for 30 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
@@ -135,8 +141,8 @@ impl<'a> Question<'a> {
     }
 
     async fn ask(&mut self, call: &Call, deadline: Instant) {
-        // Later versions of the request give these a meaning.
-        self.answer = if matches!(self.wanted, Wanted::Timestamp(..HIGHEST)) {
+        let lowest = lowest_timestamp(call.version);
+        self.answer = if matches!(self.wanted, Wanted::Timestamp(wanted) if wanted < lowest) {
             Err(ResponseError::UnsupportedVersion.code())
         } else {
             let found = until(deadline, self.find(call)).await;
@@ -160,6 +166,16 @@ impl<'a> Question<'a> {
                 found.map(|found| (found, epochs.at(found.offset)))
             }
         })
+    }
+}
+
+/// The lowest timestamp that has a meaning in this version of ListOffsets.
+fn lowest_timestamp(version: i16) -> i64 {
+    match version {
+        ..=7 => HIGHEST,
+        8 => EARLIEST_LOCAL,
+        9..=10 => LATEST_TIERED,
+        11.. => EARLIEST_PENDING_UPLOAD,
     }
 }
 
@@ -189,6 +205,14 @@ async fn offset_at(
             true => archived::earliest(call, log, gap.unwrap_or(0)).await?,
             false => log.earliest(bounds),
         },
+        EARLIEST_LOCAL => log.earliest(bounds),
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
+            match archived::has_history(log, bounds).await? {
+                true if timestamp == LATEST_TIERED => bounds.start - 1,
+                true => bounds.start,
+                false => return Ok(None),
+            }
+        }
         HIGHEST => return Box::pin(search_highest(call, log, bounds)).await,
         time_ms => {
             // A search by the time of the append covers the archive anyway.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::{ResponseError, messages::FetchRequest};
 use tokio::{
     task::yield_now,
     time::{Instant, timeout_at},
@@ -13,6 +13,7 @@ use super::{
     CONCURRENT_CHECKS,
     gather::gather,
     log::{STEP_TIMEOUT, report, signed},
+    news::TopicKey,
     response::{Part, Response, Watermarks},
     session::{Basis, Session},
     sessions::NO_SESSION,
@@ -31,7 +32,11 @@ const _: () = assert!(MAX_SLEEP.as_secs() < LINGER.as_secs(), "watches outlast a
 
 pub(crate) async fn fetch(call: &Call, request: FetchRequest) -> Response {
     let sessions = &call.gateway.fetcher.sessions;
-    let mut opened = match sessions.open(call.caller.id, &request) {
+    let opened = sessions.open(call.caller.id, &request).and_then(|opened| {
+        let is_consistent = !opened.is_incremental || opened.session.continues_in(call.version);
+        is_consistent.then_some(opened).ok_or(ResponseError::FetchSessionTopicIdError)
+    });
+    let mut opened = match opened {
         Ok(opened) => opened,
         Err(error) => {
             let error_code = error.code();
@@ -106,6 +111,16 @@ async fn check(call: &Call, slots: &mut [Slot], freshness: Freshness) {
         .await;
 }
 
+/// The topic's name for the operator, or its id if the gateway knows no name.
+fn topic_name(call: &Call, topic: &TopicKey) -> String {
+    match topic {
+        TopicKey::Name(name) => name.to_string(),
+        TopicKey::Id(id) => {
+            call.gateway.topics.name_behind(*id).map_or(id.to_string(), |name| name.to_string())
+        }
+    }
+}
+
 /// The partition's part of the answer. `None` if the client knows all of it.
 fn answer(call: &Call, slot: &mut Slot, max_bytes: usize) -> Option<Part> {
     let mut part = Part {
@@ -116,7 +131,9 @@ fn answer(call: &Call, slot: &mut Slot, max_bytes: usize) -> Option<Part> {
     };
     let chunk = slot.chunk.take();
     match slot.source.as_ref().expect("every active slot has been checked") {
-        Err(refusal) => part.error_code = report(call, &slot.name.topic, refusal),
+        Err(refusal) => {
+            part.error_code = report(call, &topic_name(call, &slot.name.topic), refusal)
+        }
         Ok((log, watch)) => {
             if let Some((chunk, share)) = chunk {
                 if chunk.next < chunk.bounds.end {

@@ -1,9 +1,9 @@
-//! The answer to Fetch, versions 4 to 12. The encoder of `kafka_protocol` would copy all records into one buffer.
+//! The answer to Fetch, versions 4 to 18. The encoder of `kafka_protocol` would copy all records into one buffer.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::encode_varint;
 
-use super::news::PartitionName;
+use super::news::{IDS_SINCE, PartitionName};
 use crate::wire::Outgoing;
 
 /// Copying smaller batches costs less than handing them to the socket one by one.
@@ -55,7 +55,11 @@ impl Response {
         let topics = || self.parts.chunk_by(|one, next| one.name.topic == next.name.topic);
         out.length(topics().count());
         for parts in topics() {
-            out.text(&parts[0].name.topic);
+            let topic = &parts[0].name.topic;
+            match version >= IDS_SINCE {
+                true => out.buffer.put_slice(topic.id().as_bytes()),
+                false => out.text(topic.name()),
+            }
             out.length(parts.len());
             parts.iter().for_each(|part| out.part(part));
             out.end_structure();
@@ -139,15 +143,23 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
+    use crate::fetch::news::TopicKey;
+
+    fn key(topic: usize, version: i16) -> TopicKey {
+        match version >= IDS_SINCE {
+            true => TopicKey::Id(uuid::Uuid::from_u128(topic as u128)),
+            false => TopicKey::Name("t".repeat(100 * topic).into()),
+        }
+    }
 
     proptest! {
         #[test]
         fn an_independent_decoder_reads_every_version(
-            version in 4..=12_i16,
+            version in 4..=18_i16,
             shapes in vec((1..3_usize, 0..4_i16, vec(1..2 * COPIED_BELOW, 0..4)), 0..6),
         ) {
             let parts = shapes.into_iter().zip(0_i32..).map(|((topic, error_code, sizes), index)| Part {
-                name: PartitionName { topic: "t".repeat(100 * topic).into(), index },
+                name: PartitionName { topic: key(topic, version), index },
                 error_code,
                 watermarks: Watermarks { start: 3, end: 9 },
                 batches: sizes.into_iter().map(|size| vec![size as u8; size].into()).collect(),
@@ -165,7 +177,7 @@ mod tests {
             for topic in &received.responses {
                 for data in &topic.partitions {
                     let part = parts.next().unwrap();
-                    assert_eq!(topic.topic.as_str(), &*part.name.topic);
+                    assert_eq!(TopicKey::of(&topic.topic, topic.topic_id), part.name.topic);
                     assert_eq!(data.partition_index, part.name.index);
                     assert_eq!(data.error_code, part.error_code);
                     assert_eq!((data.high_watermark, data.last_stable_offset), (9, 9));

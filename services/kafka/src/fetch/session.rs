@@ -9,7 +9,7 @@ use kafka_protocol::messages::FetchRequest;
 use tokio::time::Instant;
 
 use super::{
-    news::{News, PartitionName},
+    news::{IDS_SINCE, News, PartitionName, TopicKey},
     slot::Slot,
 };
 
@@ -58,6 +58,11 @@ impl Session {
         self.bytes
     }
 
+    /// Whether a request of this version names topics in the same way as the previous one.
+    pub fn continues_in(&self, version: i16) -> bool {
+        (version >= IDS_SINCE) == (self.basis.request_version >= IDS_SINCE)
+    }
+
     /// Adds or updates the partitions that a request names.
     pub fn update(&mut self, request: &FetchRequest) {
         assert!(self.active.is_empty(), "a session serves one request at a time");
@@ -66,13 +71,12 @@ impl Session {
         let rotation = rand::random_range(0..count.max(1));
         let mut position = 0;
         for wanted in &request.topics {
-            // A copy, because the name in the request keeps its whole frame in memory.
-            let topic: Arc<str> = wanted.topic.as_str().into();
+            let topic = TopicKey::of(&wanted.topic, wanted.topic_id);
             for partition in &wanted.partitions {
                 let name = PartitionName { topic: topic.clone(), index: partition.partition };
                 let turn = self.next_turn + ((position + rotation) % count) as u64;
                 let slot = self.resting.entry(name.clone()).or_insert_with(|| {
-                    self.bytes += SLOT_BYTES + topic.len();
+                    self.bytes += SLOT_BYTES + topic.name().len();
                     Slot::new(name.clone(), position, turn)
                 });
                 slot.update(partition);
@@ -86,10 +90,10 @@ impl Session {
     /// Removes the partitions that a request wants forgotten.
     pub fn forget(&mut self, request: &FetchRequest) {
         for forgotten in &request.forgotten_topics_data {
-            let topic: Arc<str> = forgotten.topic.as_str().into();
+            let topic = TopicKey::of(&forgotten.topic, forgotten.topic_id);
             for &index in &forgotten.partitions {
                 if self.resting.remove(&PartitionName { topic: topic.clone(), index }).is_some() {
-                    self.bytes -= SLOT_BYTES + topic.len();
+                    self.bytes -= SLOT_BYTES + topic.name().len();
                 }
             }
         }

@@ -116,6 +116,7 @@ impl Watched {
         let client = Client::builder().endpoints([address.as_str()]).build().unwrap();
         let caller = Caller { id: OWNER, client, principal: String::new(), administrator: true };
         let partition = Partition {
+            topic_id: uuid::Uuid::nil(),
             log: "t".into(),
             incarnation: 1,
             epochs: Epochs::of(&LogInfo::default()),

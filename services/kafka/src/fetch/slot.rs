@@ -9,11 +9,15 @@ use super::{
     chunk::Chunk,
     log::{Log, until},
     memory::{MIB, Share},
-    news::{News, PartitionName},
+    news::{IDS_SINCE, News, PartitionName},
     response::Watermarks,
     watch::{Subscription, Watch},
 };
-use crate::{call::Call, refusal::Refusal, topics::NO_EPOCH};
+use crate::{
+    call::Call,
+    refusal::Refusal,
+    topics::{NO_EPOCH, unknown_id},
+};
 
 /// The most that one partition contributes to an answer, unless its first batch is larger.
 const MAX_PARTITION_BYTES: usize = 4 * MIB;
@@ -114,15 +118,26 @@ impl Slot {
 
     async fn find(&self, call: &Call, freshness: Freshness) -> Result<(Log, Arc<Watch>), Refusal> {
         let watches = &call.gateway.fetcher.watches;
-        let PartitionName { topic, index } = &self.name;
+        let PartitionName { topic: key, index } = &self.name;
+        let resolved = match call.version >= IDS_SINCE {
+            true => Some(call.gateway.topics.resolve(call, key.id()).await?),
+            false => None,
+        };
+        let topic = resolved.as_ref().map_or(key.name(), |topic| topic.name.as_str());
+        // Another topic may take the name at any moment.
+        let is_wanted = |log: &Log| resolved.is_none() || log.partition.topic_id == key.id();
         let log = Log::of(call, topic, *index).await?;
         if let Some(watch) = watches.get(&log)
+            && is_wanted(&log)
             && self.can_rely_on(&log, &watch, freshness)
         {
             return Ok((log, watch));
         }
         // Only a linearizable read may declare an offset out of range, because consumers then skip or repeat records.
         let (log, bounds) = Box::pin(Log::locate(call, topic, *index)).await?;
+        if !is_wanted(&log) {
+            return Err(unknown_id(key.id()));
+        }
         log.partition.epochs.check(self.assumed_epoch)?;
         if self.offset > bounds.end && log.may_lag() {
             let message = format!("the copy has only reached offset {}", bounds.end);

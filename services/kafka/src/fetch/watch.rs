@@ -318,8 +318,13 @@ mod tests {
     fn bounds_never_go_back_and_only_changes_wake_a_request() {
         let watch = trusted(bounds(3, 7));
         let news = Arc::new(News::default());
-        let subscribe =
-            |offset| watch.subscribe(offset, &news, PartitionName { topic: "t".into(), index: 0 });
+        let subscribe = |offset| {
+            watch.subscribe(
+                offset,
+                &news,
+                PartitionName { topic: crate::fetch::news::TopicKey::Name("t".into()), index: 0 },
+            )
+        };
         assert!(subscribe(6).is_none());
         assert_eq!(news.take().len(), 1);
 

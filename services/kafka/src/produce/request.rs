@@ -21,6 +21,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::{Instant, timeout_at},
 };
+use uuid::Uuid;
 
 use super::{
     budget::INLINE_BYTES,
@@ -46,6 +47,9 @@ const LOOKUPS: usize = 32;
 /// Failed partitions of a request that get a message. Messages are much larger than what they answer.
 const MAX_MESSAGES: usize = 256;
 
+/// The first version that names topics by their ids.
+const IDS_SINCE: i16 = 13;
+
 /// The Produce requests of one connection.
 #[derive(Default)]
 pub(crate) struct Pipeline {
@@ -64,6 +68,14 @@ struct Intake {
 enum Pending {
     Refused(Refusal),
     Queued { outcome: oneshot::Receiver<Result<Appended, Failed>>, log_append_time: bool },
+}
+
+/// A topic of a request.
+struct PendingTopic {
+    /// Empty if the request has an id that the gateway doesn't know.
+    name: TopicName,
+    id: Uuid,
+    partitions: Vec<(i32, Pending)>,
 }
 
 /// A batch that is ready for its lane.
@@ -86,9 +98,14 @@ impl Pipeline {
         let mut topics = Vec::with_capacity(request.topic_data.len());
         let mut jobs = Vec::new();
         for topic in request.topic_data {
+            let name = match call.version >= IDS_SINCE {
+                true => call.gateway.topics.name_behind(topic.topic_id).unwrap_or_default(),
+                // A copy, so that the frame is freed.
+                false => TopicName(StrBytes::from_string(topic.name.to_string())),
+            };
             let mut partitions = Vec::with_capacity(topic.partition_data.len());
             for (data, found) in topic.partition_data.into_iter().zip(&mut found) {
-                let place = (topic.name.as_str(), data.index);
+                let place = (name.as_str(), data.index);
                 let batch = data.records.unwrap_or_default();
                 let mut preparing = pin!(self.intake.prepare(&call, place, found, batch, deadline));
                 let prepared = match poll!(&mut preparing) {
@@ -105,8 +122,7 @@ impl Pipeline {
                 });
                 partitions.push((data.index, pending.unwrap_or_else(Pending::Refused)));
             }
-            // A copy, so that the frame is freed.
-            topics.push((TopicName(StrBytes::from_string(topic.name.to_string())), partitions));
+            topics.push(PendingTopic { name, id: topic.topic_id, partitions });
         }
         self.lanes.submit(&call, jobs);
         answer(call, topics, deadline).boxed()
@@ -134,6 +150,7 @@ impl Intake {
         };
         let (content, share) = match admitted {
             Ok((content, share)) => (Ok(content), share),
+            Err(refusal) if topic.is_empty() => return Err(refusal),
             // Its successors must not get a sequence error, if the client is going to send it again.
             Err(refusal)
                 if producer_id.is_some() && (found.is_ok() || refusal.error.is_retriable()) =>
@@ -205,7 +222,13 @@ async fn look_up(
     let valid = &valid;
     let one = |(at, index): (usize, i32)| async move {
         valid.clone()?;
-        let found = call.gateway.topics.partition(call, &request.topic_data[at].name, index);
+        let (topics, topic) = (&call.gateway.topics, &request.topic_data[at]);
+        let found = async {
+            match call.version >= IDS_SINCE {
+                true => topics.partition_by_id(call, topic.topic_id, index).await,
+                false => topics.partition(call, &topic.name, index).await,
+            }
+        };
         timeout_at(deadline, found).await.unwrap_or_else(|_| Err(timed_out()))
     };
     let mut found: Vec<Result<Partition, Refusal>> = Vec::with_capacity(places.len());
@@ -231,14 +254,10 @@ fn timed_out() -> Refusal {
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 
-async fn answer(
-    call: Call,
-    topics: Vec<(TopicName, Vec<(i32, Pending)>)>,
-    deadline: Instant,
-) -> ProduceResponse {
+async fn answer(call: Call, topics: Vec<PendingTopic>, deadline: Instant) -> ProduceResponse {
     let mut responses = Vec::with_capacity(topics.len());
     let mut messages = 0..MAX_MESSAGES;
-    for (name, partitions) in topics {
+    for PendingTopic { name, id, partitions } in topics {
         let mut answers = Vec::with_capacity(partitions.len());
         for (index, pending) in partitions {
             let answer = PartitionProduceResponse::default().with_index(index);
@@ -270,9 +289,9 @@ async fn answer(
             let answer = answer.with_error_code(failed.refusal.code()).with_error_message(message);
             answers.push(answer.with_base_offset(-1));
         }
-        responses.push(
-            TopicProduceResponse::default().with_name(name).with_partition_responses(answers),
-        );
+        // Each version encodes only one of the two.
+        let topic = TopicProduceResponse::default().with_name(name).with_topic_id(id);
+        responses.push(topic.with_partition_responses(answers));
     }
     ProduceResponse::default().with_responses(responses)
 }

@@ -12,7 +12,13 @@ use quorate_proto::{topics::Mark, v1::LogInfo};
 use tokio::{sync::OnceCell, time::Instant};
 use uuid::Uuid;
 
-use super::{Epochs, copies, each::before, find, topics_of};
+use super::{
+    Epochs, copies,
+    each::before,
+    find,
+    ids::{Directory, topic_id},
+    topics_of,
+};
 use crate::{call::Call, refusal::Refusal};
 
 /// Settings that were changed through another gateway take effect here within this time.
@@ -26,6 +32,8 @@ const GENERATION: usize = 30_000;
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
     pub log: Arc<str>,
+    /// The id that Kafka's clients know.
+    pub topic_id: Uuid,
     pub incarnation: u64,
     pub epochs: Epochs,
     /// Another site writes the topic.
@@ -40,6 +48,7 @@ pub(crate) struct Partition {
 /// The part of a [`Topic`] that is cached.
 #[derive(Clone, Debug)]
 pub(super) struct Summary {
+    /// The id with which the logs of its partitions are marked.
     id: Option<Uuid>,
     pub partitions: i32,
     pub first: Partition,
@@ -50,6 +59,7 @@ impl Summary {
         let settings = &topic.settings;
         let first = Partition {
             log: topic.name().into(),
+            topic_id: topic_id(&topic.log),
             incarnation: topic.log.incarnation,
             epochs: Epochs::of(&topic.log),
             is_copy: !topic.log.mirror.is_empty(),
@@ -190,7 +200,10 @@ impl Generations {
 
 /// The lookup of topics. Callers share nothing, because they may be allowed to see different topics.
 #[derive(Default)]
-pub(crate) struct Topics(Mutex<Generations>);
+pub(crate) struct Topics {
+    generations: Mutex<Generations>,
+    pub(super) directory: Directory,
+}
 
 impl Topics {
     /// A partition's log. Only a linearizable read reports it as missing. A success is no authorization: the caller
@@ -211,7 +224,7 @@ impl Topics {
         let Some(id) = id.filter(|_| index > 0) else { return Ok(first) };
         let cell = view.state.lock().logs.get(&(first.incarnation, index)).cloned();
         let cell = cell.unwrap_or_else(|| {
-            self.0.lock().size += 1;
+            self.generations.lock().size += 1;
             view.state.lock().logs.entry((first.incarnation, index)).or_default().clone()
         });
         let Log { name, incarnation, epochs, table } = match cell.get() {
@@ -234,21 +247,28 @@ impl Topics {
 
     /// The number of partitions. It may lack those that were added in the last few seconds.
     pub async fn count(&self, call: &Call, topic: &str) -> Result<i32, Refusal> {
-        match self.view(call, topic)?.recent() {
+        match self.recent(call, topic)? {
             Some(recent) => Ok(recent.partitions),
             None => Ok(Box::pin(self.current(call, topic)).await?.partitions),
         }
     }
 
+    /// The topic, if the caller has looked it up recently.
+    pub(super) fn recent(&self, call: &Call, topic: &str) -> Result<Option<Summary>, Refusal> {
+        Ok(self.view(call, topic)?.recent())
+    }
+
     /// The topic as it is now, or during an outage as it was last known.
     pub(super) async fn current(&self, call: &Call, topic: &str) -> Result<Summary, Refusal> {
         let find = find(call, topic);
-        self.view(call, topic)?.refresh_or_recall(0, find).await
+        let found = self.view(call, topic)?.refresh_or_recall(0, find).await?;
+        self.directory.note(found.first.topic_id, topic);
+        Ok(found)
     }
 
     /// Makes the next lookup of any caller ask the cluster.
     pub fn forget(&self, topic: &str) {
-        let mut generations = self.0.lock();
+        let mut generations = self.generations.lock();
         generations.young.remove(topic);
         generations.old.remove(topic);
         generations.changes += 1;
@@ -256,12 +276,12 @@ impl Topics {
 
     /// Rises whenever the results of earlier lookups must not be used any more.
     pub fn changes(&self) -> u64 {
-        self.0.lock().changes
+        self.generations.lock().changes
     }
 
     fn view(&self, call: &Call, topic: &str) -> Result<Arc<View>, Refusal> {
         check_name(topic)?;
-        Ok(self.0.lock().view(topic, call.caller.id))
+        Ok(self.generations.lock().view(topic, call.caller.id))
     }
 }
 

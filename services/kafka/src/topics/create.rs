@@ -12,6 +12,7 @@ use kafka_protocol::{
     },
 };
 use quorate_client::topic::{Settings, Topic, TopicError, check_count, check_name};
+use uuid::Uuid;
 
 use super::{
     changed, describe,
@@ -19,6 +20,9 @@ use super::{
     topics_of,
 };
 use crate::{call::Call, refusal::Refusal};
+
+/// The first version of CreateTopics whose answer has ids.
+const IDS_SINCE: i16 = 7;
 
 pub(crate) async fn create_topics(
     call: &Call,
@@ -29,14 +33,18 @@ pub(crate) async fn create_topics(
         let topic = plan(asked)?;
         let topics = topics_of(call).dry_run(validate_only);
         changed(call, topic.name(), topics.create(&topic).await)?;
-        Ok((topic.partitions.cast_signed(), topic.settings))
+        let id = match call.version >= IDS_SINCE && !validate_only {
+            true => id_of_new(call, topic.name()).await,
+            false => Uuid::nil(),
+        };
+        Ok((id, topic.partitions.cast_signed(), topic.settings))
     };
     let results = each_once(&request.topics, |asked| &asked.name, create).await;
     let topics = request.topics.iter().zip(results).map(|(asked, result)| {
         let (code, message) = error_of(&result);
         let answer = CreatableTopicResult::default().with_name(asked.name.clone());
         let answer = answer.with_error_code(code).with_error_message(message);
-        let Ok((partitions, settings)) = result else { return answer };
+        let Ok((id, partitions, settings)) = result else { return answer };
         let configs = describe::entries(&settings).map(|entry| {
             CreatableTopicConfigs::default()
                 .with_name(entry.name)
@@ -45,11 +53,18 @@ pub(crate) async fn create_topics(
         });
         // Metadata names one replica, because the cluster's own replicas are not brokers.
         answer
+            .with_topic_id(id)
             .with_num_partitions(partitions)
             .with_replication_factor(1)
             .with_configs(Some(configs.collect()))
     });
     CreateTopicsResponse::default().with_topics(topics.collect())
+}
+
+/// The topic exists, so a failed lookup must not fail the request. A caller that may only create
+/// it gets no id, as from Kafka.
+async fn id_of_new(call: &Call, name: &str) -> Uuid {
+    call.gateway.topics.identify(call, name).await.map_or(Uuid::nil(), |topic| topic.id)
 }
 
 /// The topic that was asked for. The brokers of an assignment are ignored: every gateway serves every partition.

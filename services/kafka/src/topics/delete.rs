@@ -8,15 +8,19 @@ use kafka_protocol::{
         TopicName,
         delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
         delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
+        delete_topics_request::DeleteTopicState,
         delete_topics_response::DeletableTopicResult,
     },
 };
 use quorate_client::topic::{Topic, check_index, check_name};
+use uuid::Uuid;
 
 use super::{
     changed,
-    each::{each, each_once, error_of},
-    find, topics_of,
+    each::{each, each_once, error_of, malformed},
+    find,
+    ids::{topic_id, unknown_id},
+    topics_of,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -29,18 +33,50 @@ pub(crate) async fn delete_topics(
     call: &Call,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
-    let results = each_once(&request.topic_names, |name| name, |name| delete(call, name)).await;
-    let responses = request.topic_names.iter().zip(results).map(|(name, result)| {
+    // Each version has only one of the two lists.
+    let named = |name| DeleteTopicState::default().with_name(Some(name));
+    let topics: Vec<_> = request.topic_names.into_iter().map(named).chain(request.topics).collect();
+    let results =
+        each_once(&topics, |asked| (&asked.name, asked.topic_id), |asked| delete(call, asked))
+            .await;
+    let responses = topics.iter().zip(results).map(|(asked, result)| {
         let (code, message) = error_of(&result);
-        let answer = DeletableTopicResult::default().with_name(Some(name.clone()));
+        let name = result.ok().or_else(|| asked.name.clone());
+        let answer = DeletableTopicResult::default().with_name(name).with_topic_id(asked.topic_id);
         answer.with_error_code(code).with_error_message(message)
     });
     DeleteTopicsResponse::default().with_responses(responses.collect())
 }
 
-async fn delete(call: &Call, name: &TopicName) -> Result<(), Refusal> {
-    check_name(name)?;
-    changed(call, name, topics_of(call).delete(name).await)
+/// Returns the name of the deleted topic.
+async fn delete(call: &Call, asked: &DeleteTopicState) -> Result<TopicName, Refusal> {
+    let id = asked.topic_id;
+    match (&asked.name, id.is_nil()) {
+        (Some(name), true) => {
+            check_name(name)?;
+            changed(call, name, topics_of(call).delete(name).await)?;
+            Ok(name.clone())
+        }
+        (Some(name), false) if !name.is_empty() => {
+            Err(malformed("a topic is named by its name or by its id, not by both"))
+        }
+        (_, false) => delete_by_id(call, id).await,
+        (None, true) => Err(malformed("a topic needs a name or an id")),
+    }
+}
+
+/// Never deletes another topic that has taken the name.
+async fn delete_by_id(call: &Call, id: Uuid) -> Result<TopicName, Refusal> {
+    let topics = topics_of(call);
+    // A topic whose deletion was interrupted is unknown, and this request has to finish that.
+    let name = match call.gateway.topics.current_by_id(call, id).await {
+        Err(refusal) if refusal.error != ResponseError::UnknownTopicId => return Err(refusal),
+        _ => call.gateway.topics.name_behind(id).ok_or_else(|| unknown_id(id))?,
+    };
+    let topic = topics.lookup(&name).await?.filter(|topic| topic_id(&topic.log) == id);
+    let topic = topic.ok_or_else(|| unknown_id(id))?;
+    changed(call, &name, topics.remove(&topic).await)?;
+    Ok(name)
 }
 
 pub(crate) async fn delete_records(

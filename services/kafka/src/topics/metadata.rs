@@ -19,8 +19,10 @@ use kafka_protocol::{
 use quorate_client::{Client, Consistency, topic::Topic};
 use quorate_proto::{groups::name_groups, topics::is_topic_name};
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::{
+    Identified,
     announced::Later,
     cache::{Summary, is_outage},
     each::before,
@@ -36,13 +38,22 @@ use crate::{
 const MAX_ANSWERED_PARTITIONS: i64 = 200_000;
 /// The first version with leader epochs.
 const EPOCHS_SINCE: i16 = 7;
+/// The first version whose answer can have a topic without a name.
+const NULL_NAMES_SINCE: i16 = 12;
 const CONCURRENCY: usize = 64;
 /// Below the ten seconds after which several clients give up on the request.
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// For one page of logs. A group is given up after half of it, and kcat waits for five seconds.
 const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 
-type Found = (TopicName, Result<Summary, Refusal>);
+/// How a request names a topic.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) enum Asked {
+    Name(TopicName),
+    Id(Uuid),
+}
+
+pub(super) type Found = (Asked, Result<Summary, Refusal>);
 
 /// An error has to close the connection: the answer has no field for it, and clients take a topic that is left out
 /// for a deleted one.
@@ -58,25 +69,33 @@ pub(crate) async fn metadata(
             None => before(deadline, all(call, &mut later)).await?,
             Some(topics) => {
                 let mut seen = HashSet::new();
-                let names = topics.into_iter().map(|topic| topic.name.unwrap_or_default());
-                let names: Vec<_> = names.filter(|name| seen.insert(name.clone())).collect();
+                let asked = topics.into_iter().map(|topic| match topic.topic_id.is_nil() {
+                    true => Asked::Name(topic.name.unwrap_or_default()),
+                    false => Asked::Id(topic.topic_id),
+                });
+                let asked: Vec<_> = asked.filter(|asked| seen.insert(asked.clone())).collect();
                 let create = request.allow_auto_topic_creation;
-                let describe = |name: TopicName| async move {
-                    let topic = before(deadline, look_up(call, &name, create)).await;
+                let describe = |asked: Asked| async move {
+                    let topic = match &asked {
+                        Asked::Name(name) => before(deadline, look_up(call, name, create)).await,
+                        Asked::Id(id) => {
+                            before(deadline, call.gateway.topics.current_by_id(call, *id)).await
+                        }
+                    };
                     let epochs = match &topic {
                         Ok(topic) if topic.partitions > 1 && call.version >= EPOCHS_SINCE => {
-                            Later::of(call, &name, topic).await
+                            Later::of(call, &topic.first.log, topic).await
                         }
                         _ => Later::default(),
                     };
-                    (name, topic, epochs)
+                    (asked, topic, epochs)
                 };
                 let found: Vec<_> =
-                    stream::iter(names).map(describe).buffered(CONCURRENCY).collect().await;
+                    stream::iter(asked).map(describe).buffered(CONCURRENCY).collect().await;
                 let mut topics = Vec::new();
-                for (name, topic, epochs) in found {
+                for (asked, topic, epochs) in found {
                     later.extend(epochs);
-                    topics.push((name, topic));
+                    topics.push((asked, topic));
                 }
                 topics
             }
@@ -105,6 +124,13 @@ pub(crate) async fn metadata(
         .with_topics(topics.into_iter().map(|topic| answer(call, &live, &later, topic)).collect()))
 }
 
+/// The topics that the caller may read, sorted by name. It lists every log.
+#[allow(dead_code, reason = "the groups of KIP-848 list topics")]
+pub(crate) async fn list(call: &Call) -> Result<Vec<Identified>, Refusal> {
+    let topics = before(Instant::now() + TIMEOUT, all(call, &mut Later::default())).await?;
+    Ok(topics.iter().flat_map(|(_, topic)| topic).map(Identified::of).collect())
+}
+
 /// The topics that the caller may read. Kafka's protocol has no partial list, so the topics of a
 /// group without a majority are those that a remaining replica knows.
 async fn all(call: &Call, later: &mut Later) -> Result<Vec<Found>, Refusal> {
@@ -123,7 +149,7 @@ async fn all(call: &Call, later: &mut Later) -> Result<Vec<Found>, Refusal> {
         }
         call.gateway.report(&format!("{groups} did not answer; listing the last known topics"));
     }
-    Ok(topics.into_iter().collect())
+    Ok(topics.into_iter().map(|(name, topic)| (Asked::Name(name), topic)).collect())
 }
 
 /// Adds the topics whose first logs are in the `wanted` groups. Returns the unavailable groups.
@@ -191,15 +217,19 @@ fn answer(
     call: &Call,
     live: &[Broker],
     later: &Later,
-    (name, found): Found,
+    (asked, found): Found,
 ) -> MetadataResponseTopic {
-    let first_epoch = found.as_ref().ok().map(|topic| topic.first.epochs.current());
-    let unforked =
-        first_epoch.map_or(0, |epoch| call.gateway.announced.unforked(&name, epoch, call.peer));
+    let topic = match found {
+        Ok(topic) => topic,
+        Err(refusal) => return failed(call, asked, &refusal),
+    };
+    let Identified { name, id, partitions } = Identified::of(&topic);
+    let first_epoch = topic.first.epochs.current();
+    let unforked = call.gateway.announced.unforked(&name, first_epoch, call.peer);
     let partition = |index: i32| {
         let log = log_name(&name, index);
         let leader = brokers::owner(live, &log).id.into();
-        let epoch = first_epoch.filter(|_| index == 0).unwrap_or_else(|| later.epoch(&log));
+        let epoch = if index == 0 { first_epoch } else { later.epoch(&log) };
         MetadataResponsePartition::default()
             .with_partition_index(index)
             .with_leader_id(leader)
@@ -207,13 +237,22 @@ fn answer(
             .with_replica_nodes(vec![leader])
             .with_isr_nodes(vec![leader])
     };
-    let topic = MetadataResponseTopic::default().with_name(Some(name.clone()));
-    match found {
-        Ok(found) => topic.with_partitions((0..found.partitions).map(partition).collect()),
-        // The one code on which every client asks again.
-        Err(refusal) if is_outage(&refusal) => {
-            topic.with_error_code(ResponseError::LeaderNotAvailable.code())
+    let partitions = (0..partitions).map(partition).collect();
+    MetadataResponseTopic::default()
+        .with_name(Some(name))
+        .with_topic_id(id)
+        .with_partitions(partitions)
+}
+
+fn failed(call: &Call, asked: Asked, refusal: &Refusal) -> MetadataResponseTopic {
+    // The one code on which every client asks again.
+    let error = if is_outage(refusal) { ResponseError::LeaderNotAvailable } else { refusal.error };
+    let topic = MetadataResponseTopic::default().with_error_code(error.code());
+    match asked {
+        Asked::Name(name) => topic.with_name(Some(name)),
+        Asked::Id(id) => {
+            let name = (call.version < NULL_NAMES_SINCE).then(TopicName::default);
+            topic.with_name(name).with_topic_id(id)
         }
-        Err(refusal) => topic.with_error_code(refusal.code()),
     }
 }

@@ -3,6 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `cache` | the lookup for all other requests |
+//! | `ids`, `identify` | topic ids; the lookups between names and ids |
 //! | `metadata`, `create`, `delete`, `describe`, `alter` | the requests |
 //! | `epochs`, `announced` | leader epochs, and those that Metadata announces |
 //! | `copies` | a mirror's copies, and logs that are being restored |
@@ -18,11 +19,14 @@ mod delete;
 mod describe;
 mod each;
 mod epochs;
+mod identify;
+mod ids;
 mod metadata;
 mod upgrade;
 
 use quorate_client::topic::{self, Topic, TopicError};
 
+#[allow(unused_imports, reason = "the groups of KIP-848 list and identify topics")]
 pub(crate) use self::{
     alter::{alter_configs, incremental_alter_configs},
     announced::Announced,
@@ -32,7 +36,9 @@ pub(crate) use self::{
     delete::{delete_records, delete_topics},
     describe::describe_configs,
     epochs::{EpochEnd, Epochs, NO_EPOCH},
-    metadata::metadata,
+    identify::Identified,
+    ids::unknown_id,
+    metadata::{list, metadata},
     upgrade::Upgrades,
 };
 use crate::{call::Call, refusal::Refusal};

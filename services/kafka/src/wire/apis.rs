@@ -9,7 +9,10 @@ use kafka_protocol::{
 
 use super::{
     Closed, Request,
-    layout::Field::{self, Blob, Fixed, Since, Structs, Text, Until, Values},
+    layout::{
+        Field::{self, Blob, Preset, Since, Struct, Structs, Tagged, Text, Until, Values},
+        I8, I16, I32, I64, UUID,
+    },
 };
 
 pub(super) struct Api {
@@ -18,10 +21,20 @@ pub(super) struct Api {
     pub fields: &'static [Field],
 }
 
-const I8: Field = Fixed(1);
-const I16: Field = Fixed(2);
-const I32: Field = Fixed(4);
-const I64: Field = Fixed(8);
+/// A leader epoch, which is −1 if the client knows none.
+const EPOCH: Field = Preset(&[0xff; 4]);
+
+/// One partition in Fetch.
+const FETCHED: &[Field] = &[
+    I32,
+    Since(9, &I32),
+    I64,
+    Since(12, &I32),
+    Since(5, &I64),
+    I32,
+    Since(17, &Tagged(0, &UUID)),
+    Since(18, &Tagged(1, &I64)),
+];
 
 macro_rules! apis {
     ($($key:ident $served:expr => $fields:expr;)+) => {
@@ -31,21 +44,31 @@ macro_rules! apis {
 }
 
 apis! {
-    ApiVersions 0..=3 => [Since(3, &Text), Since(3, &Text)];
-    Metadata 0..=9 => [Structs(&[Text]), Since(4, &I8), Since(8, &I8), Since(8, &I8)];
+    ApiVersions 0..=5 => [Since(3, &Text), Since(3, &Text), Since(5, &Text), Since(5, &I32)];
+    Metadata 0..=13 => [
+        Structs(&[Since(10, &UUID), Text]), Since(4, &I8), Since(8, &Until(10, &I8)), Since(8, &I8),
+    ];
     SaslHandshake 0..=1 => [Text];
     SaslAuthenticate 0..=2 => [Blob];
 
-    Produce 3..=9 => [Text, I16, I32, Structs(&[Text, Structs(&[I32, Blob])])];
-    InitProducerId 0..=4 => [Text, I32, Since(3, &I64), Since(3, &I16)];
-    Fetch 4..=12 => [
-        I32, I32, I32, I32, I8, Since(7, &I32), Since(7, &I32),
-        Structs(&[Text, Structs(&[I32, Since(9, &I32), I64, Since(12, &I32), Since(5, &I64), I32])]),
-        Since(7, &Structs(&[Text, Values(&I32)])),
-        Since(11, &Text),
+    Produce 3..=13 => [
+        Text, I16, I32, Structs(&[Until(12, &Text), Since(13, &UUID), Structs(&[I32, Blob])]),
     ];
-    ListOffsets 1..=7 => [I32, Since(2, &I8), Structs(&[Text, Structs(&[I32, Since(4, &I32), I64])])];
-    OffsetForLeaderEpoch 2..=4 => [Since(3, &I32), Structs(&[Text, Structs(&[I32, I32, I32])])];
+    InitProducerId 0..=5 => [Text, I32, Since(3, &I64), Since(3, &I16)];
+    Fetch 4..=18 => [
+        Until(14, &I32), I32, I32, I32, I8, Since(7, &I32), Since(7, &I32),
+        Structs(&[Until(12, &Text), Since(13, &UUID), Structs(FETCHED)]),
+        Since(7, &Structs(&[Until(12, &Text), Since(13, &UUID), Values(&I32)])),
+        Since(11, &Text),
+        Since(12, &Tagged(0, &Text)), Since(15, &Tagged(1, &Struct(&[I32, I64]))),
+    ];
+    ListOffsets 0..=11 => [
+        I32, Since(2, &I8), Structs(&[Text, Structs(&[I32, Since(4, &I32), I64, Until(0, &I32)])]),
+        Since(10, &I32),
+    ];
+    OffsetForLeaderEpoch 0..=4 => [
+        Since(3, &I32), Structs(&[Text, Structs(&[I32, Since(2, &EPOCH), I32])]),
+    ];
 
     FindCoordinator 0..=3 => [Text, Since(1, &I8)];
     JoinGroup 0..=7 => [Text, I32, Since(1, &I32), Text, Since(5, &Text), Text, Structs(&[Text, Blob])];
@@ -64,13 +87,14 @@ apis! {
     DescribeGroups 0..=5 => [Values(&Text), Since(3, &I8)];
     DeleteGroups 0..=2 => [Values(&Text)];
 
-    CreateTopics 2..=6 => [
-        Structs(&[Text, I32, I16, Structs(&[I32, Values(&I32)]), Structs(&[Text, Text])]), I32, I8,
+    CreateTopics 0..=7 => [
+        Structs(&[Text, I32, I16, Structs(&[I32, Values(&I32)]), Structs(&[Text, Text])]), I32,
+        Since(1, &I8),
     ];
-    DeleteTopics 1..=5 => [Values(&Text), I32];
+    DeleteTopics 0..=6 => [Since(6, &Structs(&[Text, UUID])), Until(5, &Values(&Text)), I32];
     CreatePartitions 0..=3 => [Structs(&[Text, I32, Structs(&[Values(&I32)])]), I32, I8];
     DeleteRecords 0..=2 => [Structs(&[Text, Structs(&[I32, I64])]), I32];
-    DescribeConfigs 1..=4 => [Structs(&[I8, Text, Values(&Text)]), I8, Since(3, &I8)];
+    DescribeConfigs 0..=4 => [Structs(&[I8, Text, Values(&Text)]), Since(1, &I8), Since(3, &I8)];
     AlterConfigs 0..=2 => [Structs(&[I8, Text, Structs(&[Text, Text])]), I8];
     IncrementalAlterConfigs 0..=1 => [Structs(&[I8, Text, Structs(&[Text, I8, Text])]), I8];
 }

@@ -1,6 +1,8 @@
 //! Checks the lengths in a request. `kafka_protocol` reserves memory for any length that an array claims, so twelve
 //! bytes could abort the process. A request reaches it only if every array really has its elements, and not too many.
 
+use std::mem;
+
 use super::apis::Api;
 
 /// Array elements and tagged fields in one request.
@@ -17,16 +19,47 @@ const ELEMENTS_PER_TAG: usize = 2;
 pub(super) enum Field {
     /// Numbers and flags of this many bytes.
     Fixed(usize),
+    /// Like `Fixed`, with the value that a translation gives it if the client's version lacks it.
+    Preset(&'static [u8]),
     Text,
     Blob,
     /// An array of plain values.
     Values(&'static Field),
     /// An array of structures.
     Structs(&'static [Field]),
+    Struct(&'static [Field]),
+    /// A structure that may be null.
+    #[allow(dead_code, reason = "DescribeTopicPartitions has one")]
+    Optional(&'static [Field]),
+    /// A tagged field that the crate decodes. The crate ignores its size, so the check must not.
+    Tagged(usize, &'static Field),
+    /// A field of an answer that a translation replaces with what the function writes.
+    Rewritten(&'static Field, fn(&[u8], &mut Vec<u8>)),
     /// Only from this version on.
     Since(i16, &'static Field),
     /// Only up to this version.
     Until(i16, &'static Field),
+}
+
+pub(super) const I8: Field = Field::Fixed(1);
+pub(super) const I16: Field = Field::Fixed(2);
+pub(super) const I32: Field = Field::Fixed(4);
+pub(super) const I64: Field = Field::Fixed(8);
+pub(super) const UUID: Field = Field::Fixed(16);
+
+/// The byte before an optional structure that is not null.
+pub(super) const PRESENT: u8 = 1;
+
+impl Field {
+    /// The field without its conditions, if this version has it.
+    pub fn in_version(&self, version: i16) -> Option<&Self> {
+        match *self {
+            Self::Since(first, field) if version >= first => field.in_version(version),
+            Self::Until(last, field) if version <= last => field.in_version(version),
+            Self::Since(..) | Self::Until(..) => None,
+            _ => Some(self),
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,16 +72,17 @@ pub(super) enum Malformed {
     TooMany,
 }
 
-struct Walk<'a> {
-    input: &'a [u8],
-    version: i16,
-    compact: bool,
+pub(super) struct Walk<'a> {
+    pub input: &'a [u8],
+    pub version: i16,
+    pub compact: bool,
     elements: usize,
+    max_elements: usize,
 }
 
 /// Checks a request from the header's client id on, and returns the memory that decoding it can take.
 pub(super) fn check(api: &Api, version: i16, input: &[u8]) -> Result<usize, Malformed> {
-    let mut walk = Walk { input, version, compact: false, elements: 0 };
+    let mut walk = Walk { input, version, compact: false, elements: 0, max_elements: MAX_ELEMENTS };
     // The client id is never compact.
     walk.field(&Field::Text)?;
     walk.compact = api.key.request_header_version(version) >= 2;
@@ -57,8 +91,13 @@ pub(super) fn check(api: &Api, version: i16, input: &[u8]) -> Result<usize, Malf
     Ok(walk.elements * ELEMENT_BYTES)
 }
 
-impl Walk<'_> {
-    fn take(&mut self, count: usize) -> Result<&[u8], Malformed> {
+impl<'a> Walk<'a> {
+    /// For a request that has been checked, or an answer.
+    pub fn unlimited(input: &'a [u8], version: i16, compact: bool) -> Self {
+        Self { input, version, compact, elements: 0, max_elements: usize::MAX }
+    }
+
+    fn take(&mut self, count: usize) -> Result<&'a [u8], Malformed> {
         self.input.split_off(..count).ok_or(Malformed::Truncated)
     }
 
@@ -75,7 +114,7 @@ impl Walk<'_> {
     }
 
     /// A length that takes `width` bytes unless it is compact. Null counts as empty.
-    fn length(&mut self, width: usize) -> Result<usize, Malformed> {
+    pub fn length(&mut self, width: usize) -> Result<usize, Malformed> {
         if self.compact {
             return Ok(self.varint()?.saturating_sub(1));
         }
@@ -88,19 +127,27 @@ impl Walk<'_> {
 
     fn count(&mut self, elements: usize) -> Result<(), Malformed> {
         self.elements = self.elements.saturating_add(elements);
-        if self.elements > MAX_ELEMENTS { Err(Malformed::TooMany) } else { Ok(()) }
+        if self.elements > self.max_elements { Err(Malformed::TooMany) } else { Ok(()) }
     }
 
-    fn field(&mut self, field: &Field) -> Result<(), Malformed> {
+    pub fn field(&mut self, field: &Field) -> Result<(), Malformed> {
         let length = match *field {
             Field::Fixed(length) => length,
+            Field::Preset(bytes) => bytes.len(),
             Field::Text => self.length(2)?,
             Field::Blob => self.length(4)?,
             Field::Values(element) => return self.array(|walk| walk.field(element)),
             Field::Structs(fields) => return self.array(|walk| walk.structure(fields)),
+            Field::Struct(fields) => return self.structure(fields),
+            Field::Optional(fields) => match self.take(1)? {
+                [PRESENT] => return self.structure(fields),
+                [0xff] => 0,
+                _ => return Err(Malformed::Length),
+            },
+            Field::Rewritten(field, _) => return self.field(field),
             Field::Since(first, field) if self.version >= first => return self.field(field),
             Field::Until(last, field) if self.version <= last => return self.field(field),
-            Field::Since(..) | Field::Until(..) => 0,
+            Field::Since(..) | Field::Until(..) | Field::Tagged(..) => 0,
         };
         self.take(length).map(drop)
     }
@@ -116,13 +163,33 @@ impl Walk<'_> {
 
     fn structure(&mut self, fields: &[Field]) -> Result<(), Malformed> {
         fields.iter().try_for_each(|field| self.field(field))?;
+        self.tagged_fields(fields)
+    }
+
+    /// The end of a structure with these fields.
+    pub fn tagged_fields(&mut self, fields: &[Field]) -> Result<(), Malformed> {
         let tags = if self.compact { self.varint()? } else { 0 };
         self.count(tags.saturating_mul(ELEMENTS_PER_TAG))?;
         for _ in 0..tags {
-            self.varint()?;
+            let tag = self.varint()?;
             let length = self.varint()?;
-            self.take(length)?;
+            let value = self.take(length)?;
+            let known = fields.iter().find_map(|field| match field.in_version(self.version) {
+                Some(Field::Tagged(number, field)) if *number == tag => Some(*field),
+                _ => None,
+            });
+            if let Some(field) = known {
+                self.exactly(value, field)?;
+            }
         }
         Ok(())
+    }
+
+    /// Checks that `value` is this field and nothing else.
+    fn exactly(&mut self, value: &'a [u8], field: &Field) -> Result<(), Malformed> {
+        let rest = mem::replace(&mut self.input, value);
+        self.field(field)?;
+        let left = mem::replace(&mut self.input, rest);
+        if left.is_empty() { Ok(()) } else { Err(Malformed::Length) }
     }
 }

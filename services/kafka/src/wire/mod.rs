@@ -7,6 +7,7 @@ mod layout;
 mod outgoing;
 #[cfg(test)]
 mod tests;
+mod translate;
 
 use std::io;
 
@@ -71,6 +72,8 @@ impl Request {
                 )));
             }
         };
+        let copied_bytes = translate::find(key, version).map_or(0, |_| frame.len());
+        let decoded_bytes = decoded_bytes + copied_bytes;
         Ok(Self { key, version, correlation_id, decoded_bytes, frame })
     }
 
@@ -80,8 +83,20 @@ impl Request {
         let wrong = |why| Closed::Because(format!("a request {key:?} is malformed: {why}"));
         let header = RequestHeader::decode(&mut input, key.request_header_version(self.version));
         let client_id = header.map_err(wrong)?.client_id.as_deref().unwrap_or_default().to_owned();
+        let (mut message, version) = self.for_decoder(input);
         // Kafka ignores bytes after the message too, and some clients send them.
-        Ok((client_id, M::decode(&mut input, self.version).map_err(wrong)?))
+        Ok((client_id, M::decode(&mut message, version).map_err(wrong)?))
+    }
+
+    /// The request's message in a version that the crate has, and that version.
+    fn for_decoder(&self, message: Bytes) -> (Bytes, i16) {
+        let Some(translation) = translate::find(self.key, self.version) else {
+            return (message, self.version);
+        };
+        let api = apis::find(self.key as i16).expect("a checked request is offered");
+        let known = translation.known;
+        let translated = translate::translate(self.key, api.fields, &message, self.version, known);
+        (translated.expect("a checked request has its layout").into(), known)
     }
 
     /// What an answer has to know about its request.
@@ -111,14 +126,29 @@ impl Reply {
         };
         let header = ResponseHeader::default().with_correlation_id(correlation_id);
         let header_version = key.response_header_version(version);
-        let length = header.compute_size(header_version).map_err(wrong)?
-            + message.compute_size(version).map_err(wrong)?;
+        let translated = match translate::find(key, version) {
+            Some(translation) => {
+                let (mut known, fields) = (BytesMut::new(), translation.answer);
+                message.encode(&mut known, translation.known).map_err(wrong)?;
+                let answer = translate::translate(key, fields, &known, translation.known, version);
+                Some(answer.expect("an answer has the layout of its translation"))
+            }
+            None => None,
+        };
+        let message_bytes = match &translated {
+            Some(translated) => translated.len(),
+            None => message.compute_size(version).map_err(wrong)?,
+        };
+        let length = header.compute_size(header_version).map_err(wrong)? + message_bytes;
         let too_long = |_| Closed::Because(format!("the answer to {key:?} exceeds 2 GiB"));
         let announced = i32::try_from(length).map_err(too_long)?;
         let mut out = BytesMut::with_capacity(4 + length);
         out.put_i32(announced);
         header.encode(&mut out, header_version).map_err(wrong)?;
-        message.encode(&mut out, version).map_err(wrong)?;
+        match translated {
+            Some(translated) => out.put_slice(&translated),
+            None => message.encode(&mut out, version).map_err(wrong)?,
+        }
         Ok(out.freeze())
     }
 }

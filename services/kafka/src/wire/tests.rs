@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use super::{
     Request,
     apis::{APIS, Api, api_versions},
-    layout::{Field, MAX_ELEMENTS},
+    layout::{Field, MAX_ELEMENTS, PRESENT},
 };
 
 /// Writes a random request from a layout.
@@ -32,25 +32,47 @@ impl Writer {
     fn field(&mut self, field: &Field) {
         let length = match *field {
             Field::Fixed(length) => length,
+            Field::Preset(bytes) => bytes.len(),
             Field::Text => self.length(2),
             Field::Blob => self.length(4),
             Field::Values(element) => return (0..self.length(4)).for_each(|_| self.field(element)),
             Field::Structs(fields) => {
                 return (0..self.length(4)).for_each(|_| self.structure(fields));
             }
+            Field::Struct(fields) => return self.structure(fields),
+            Field::Optional(_) if self.random.random() => return self.out.put_i8(-1),
+            Field::Optional(fields) => {
+                self.out.put_u8(PRESENT);
+                return self.structure(fields);
+            }
+            Field::Rewritten(..) => panic!("only answers are rewritten"),
             Field::Since(first, field) if self.version >= first => return self.field(field),
             Field::Until(last, field) if self.version <= last => return self.field(field),
-            Field::Since(..) | Field::Until(..) => 0,
+            Field::Since(..) | Field::Until(..) | Field::Tagged(..) => 0,
         };
         self.out.put_bytes(1, length);
     }
 
     fn structure(&mut self, fields: &[Field]) {
         fields.iter().for_each(|field| self.field(field));
-        if self.compact {
-            let tags: &[u8] = if self.random.random() { &[0] } else { &[1, 77, 2, 0xff, 0xff] };
-            self.out.put_slice(tags);
+        if !self.compact {
+            return;
         }
+        if self.random.random() {
+            return self.out.put_u8(0);
+        }
+        let count_at = self.out.len();
+        self.out.put_u8(1);
+        for field in fields {
+            if let Some(Field::Tagged(tag, field)) = field.in_version(self.version) {
+                self.out[count_at] += 1;
+                self.out.put_slice(&[*tag as u8, 0]);
+                let start = self.out.len();
+                self.field(field);
+                self.out[start - 1] = (self.out.len() - start) as u8;
+            }
+        }
+        self.out.put_slice(&[77, 2, 0xff, 0xff]);
     }
 }
 
@@ -67,16 +89,17 @@ fn random_request(api: &Api, version: i16, seed: u64) -> Vec<u8> {
 /// Decodes with the crate, and returns how many bytes are left.
 fn left_by_decoder(request: &Request) -> Option<usize> {
     macro_rules! decode {
-        ($input:ident: $($key:ident $message:ident)+) => {
+        ($input:ident in $version:ident: $($key:ident $message:ident)+) => {
             match request.key {
-                $(ApiKey::$key => $message::decode(&mut $input, request.version).is_ok(),)+
+                $(ApiKey::$key => $message::decode(&mut $input, $version).is_ok(),)+
                 other => panic!("{other:?} is offered, and not tested"),
             }
         };
     }
     let mut input = request.frame.clone();
     RequestHeader::decode(&mut input, request.key.request_header_version(request.version)).ok()?;
-    let decoded = decode! { input:
+    let (mut input, version) = request.for_decoder(input);
+    let decoded = decode! { input in version:
         ApiVersions ApiVersionsRequest Metadata MetadataRequest SaslHandshake SaslHandshakeRequest
         SaslAuthenticate SaslAuthenticateRequest Produce ProduceRequest InitProducerId InitProducerIdRequest
         Fetch FetchRequest ListOffsets ListOffsetsRequest OffsetForLeaderEpoch OffsetForLeaderEpochRequest
@@ -123,9 +146,30 @@ proptest! {
             if let Ok(request) = Request::check(frame.into()) {
                 prop_assert!(request.decoded_bytes <= 256 * length);
                 // What the decoder leaves is not a part of the request for the check either.
-                if let Some(left) = left_by_decoder(&request).filter(|_| api.key != ApiKey::Fetch) {
+                if let Some(left) = left_by_decoder(&request) {
                     prop_assert!(Request::check(request.frame.slice(..length - left)).is_ok());
                 }
+            }
+        }
+    }
+}
+
+/// The crate decodes only the tags that a layout names. Others it keeps as bytes, or refuses.
+#[test]
+fn every_tagged_field_that_the_decoder_reads_is_in_a_layout() {
+    for (api, version) in every_version() {
+        for (seed, tag) in (0..32).flat_map(|seed| (0..4).map(move |tag| (seed, tag))) {
+            let mut frame = random_request(api, version, seed);
+            let unknown = |at: &usize| frame[*at..].starts_with(&[77, 2, 0xff, 0xff]);
+            let places: Vec<usize> = (8..frame.len()).filter(unknown).collect();
+            for at in places {
+                // As a text, an array or a structure, this value is shorter than its size.
+                frame[at..at + 4].copy_from_slice(&[tag, 2, 0, 0]);
+                if let Ok(request) = Request::check(frame.clone().into()) {
+                    let left = left_by_decoder(&request);
+                    assert!(matches!(left, None | Some(0)), "{:?} {version} tag {tag}", api.key);
+                }
+                frame[at..at + 4].copy_from_slice(&[77, 2, 0xff, 0xff]);
             }
         }
     }
