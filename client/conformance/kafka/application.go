@@ -28,6 +28,7 @@ func fetchBytes(name string) int32 {
 
 var applicationCommands = map[string]func(context.Context, *kgo.Client, command) (any, error){
 	"send": send, "load": load, "epochs": epochs, "epoch-end": epochEnd, "groups": groups, "committed": committed,
+	"open": open, "poll": poll, "stage": stage, "end": end, "leave": leave,
 }
 
 func forApplication(client *kgo.Client, c command) answer {
@@ -58,19 +59,26 @@ type entry struct {
 
 // Produces records by key, and returns their places. After an error, any of them may be stored.
 func send(ctx context.Context, client *kgo.Client, c command) (any, error) {
-	places := make([]place, len(c.Entries))
-	results := make(chan error, len(c.Entries))
+	records := make([]*kgo.Record, len(c.Entries))
 	for at, entry := range c.Entries {
-		record := &kgo.Record{Topic: c.Log, Key: []byte(entry.Key)}
+		records[at] = &kgo.Record{Topic: c.Log, Key: []byte(entry.Key)}
 		if entry.Value != nil {
-			record.Value = []byte(*entry.Value)
+			records[at].Value = []byte(*entry.Value)
 		}
+	}
+	return produceAll(ctx, client, records)
+}
+
+func produceAll(ctx context.Context, client *kgo.Client, records []*kgo.Record) ([]place, error) {
+	places := make([]place, len(records))
+	results := make(chan error, len(records))
+	for at, record := range records {
 		client.Produce(ctx, record, func(r *kgo.Record, err error) {
 			places[at] = place{r.Partition, r.Offset}
 			results <- err
 		})
 	}
-	for range c.Entries {
+	for range records {
 		select {
 		case err := <-results:
 			if err != nil {
@@ -108,13 +116,10 @@ func load(ctx context.Context, client *kgo.Client, c command) (any, error) {
 
 // Returns the leader epoch of each partition of a topic.
 func epochs(ctx context.Context, client *kgo.Client, c command) (any, error) {
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &c.Log}}
-	response, err := request.RequestWith(ctx, anyGateway(client))
+	topic, err := describeTopic(ctx, client, c.Log)
 	if err != nil {
 		return nil, err
 	}
-	topic := response.Topics[0]
 	all := make([]int32, len(topic.Partitions))
 	for _, partition := range topic.Partitions {
 		if err := kerr.ErrorForCode(partition.ErrorCode); err != nil {
@@ -122,7 +127,7 @@ func epochs(ctx context.Context, client *kgo.Client, c command) (any, error) {
 		}
 		all[partition.Partition] = partition.LeaderEpoch
 	}
-	return all, kerr.ErrorForCode(topic.ErrorCode)
+	return all, nil
 }
 
 // Asks where a leader epoch ends, as a consumer does to find out whether its position is still valid.

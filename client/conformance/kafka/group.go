@@ -2,13 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"log"
 	"math/rand/v2"
+	"strconv"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -25,8 +24,9 @@ type polled struct {
 
 // A consumer group. Its members share a process, so that their commits and assignments are timed by one clock.
 type group struct {
-	name  string
-	topic string
+	name     string
+	topic    string
+	protocol string
 	sync.Mutex
 	members int
 	commits map[int32]commits
@@ -43,10 +43,10 @@ type held struct {
 }
 
 // One member stays. The others keep being replaced, so that rebalances coincide with faults.
-// The offsets are those that the group has committed before, by partition.
-func startGroup(name, topic string, offsets []int64) *group {
-	g := &group{name: name, topic: topic, commits: map[int32]commits{}, polled: []polled{}, unreported: map[int32]int64{}}
-	for partition, offset := range offsets {
+// The command's offsets are those that the group has committed before, by partition.
+func startGroup(c command) *group {
+	g := &group{name: c.Group, topic: c.Log, protocol: c.Protocol, commits: map[int32]commits{}, polled: []polled{}, unreported: map[int32]int64{}}
+	for partition, offset := range c.Offsets {
 		g.commits[int32(partition)] = commits{{offset: offset, acknowledged: time.Now()}}
 	}
 	go g.member(ctx)
@@ -90,10 +90,7 @@ func (g *group) member(life context.Context) {
 	id := g.members
 	g.Unlock()
 	partitions := map[int32]*held{}
-	client := connect(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic), kgo.DisableAutoCommit(),
-		kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond), kgo.RebalanceTimeout(10*time.Second),
-		// By default, the client hides an offset that is out of range, and continues elsewhere.
-		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+	client := connect(append(memberOptions(g.name, g.topic, g.protocol), kgo.DisableAutoCommit(),
 		// The callback runs between polls, and before the client asks for the committed offsets.
 		kgo.BlockRebalanceOnPoll(),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, assigned map[string][]int32) {
@@ -102,17 +99,11 @@ func (g *group) member(life context.Context) {
 			for _, partition := range assigned[g.topic] {
 				partitions[partition] = &held{assigned: time.Now()}
 			}
-		}))
+		}))...)
 	defer client.CloseAllowingRebalance()
 	for life.Err() == nil {
 		fetches := client.PollFetches(life)
-		fetches.EachError(func(_ string, partition int32, err error) {
-			if _, lost := errors.AsType[*kgo.ErrDataLoss](err); lost || errors.Is(err, kerr.OffsetOutOfRange) {
-				log.Fatalf("member %d was reset in partition %d: %v", id, partition, err)
-			} else if life.Err() == nil {
-				log.Printf("member %d, partition %d: %v", id, partition, err)
-			}
-		})
+		checkFetches(strconv.Itoa(id), fetches)
 		last := g.receive(id, partitions, fetches.Records())
 		// Sometimes it doesn't commit, so that its successor has to repeat records.
 		if len(last) > 0 && rand.N(4) > 0 {

@@ -27,17 +27,22 @@ import (
 )
 
 type command struct {
-	Do      string            `json:"do"`
-	Log     string            `json:"log"`
-	Records []string          `json:"records"`
-	From    int64             `json:"from"`
-	Count   int32             `json:"count"`
-	Configs map[string]string `json:"configs"`
-	Entries []entry           `json:"entries"`
-	Epoch   int32             `json:"epoch"`
-	Group   string            `json:"group"`
-	Offsets []int64           `json:"offsets"`
-	Last    bool              `json:"last"`
+	Do        string            `json:"do"`
+	Log       string            `json:"log"`
+	Records   []string          `json:"records"`
+	From      int64             `json:"from"`
+	Count     int32             `json:"count"`
+	Configs   map[string]string `json:"configs"`
+	Entries   []entry           `json:"entries"`
+	Epoch     int32             `json:"epoch"`
+	Group     string            `json:"group"`
+	Offsets   []int64           `json:"offsets"`
+	Last      bool              `json:"last"`
+	Protocol  string            `json:"protocol"`
+	ID        string            `json:"id"`
+	TimeoutMs int64             `json:"timeout_ms"`
+	Logs      []string          `json:"logs"`
+	Commit    bool              `json:"commit"`
 }
 
 type answer map[string]any
@@ -48,14 +53,18 @@ var (
 )
 
 // The timeouts are shorter than a gateway's longest pause, so that a retry can overtake the first attempt.
-func connect(options ...kgo.Opt) *kgo.Client {
+func withConnection(options []kgo.Opt) []kgo.Opt {
 	prefix := func() string { return fmt.Sprintf("%s %d ", time.Now().Format("15:04:05.000"), os.Getpid()) }
 	options = append(options, security()...)
-	client, err := kgo.NewClient(append(options,
+	return append(options,
 		kgo.SeedBrokers(strings.Split(os.Getenv("KAFKA_BROKERS"), ",")...),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, prefix)),
 		kgo.ProduceRequestTimeout(2*time.Second), kgo.RequestTimeoutOverhead(2*time.Second),
-		kgo.MetadataMinAge(250*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond))...)
+		kgo.MetadataMinAge(250*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond))
+}
+
+func connect(options ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(withConnection(options)...)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -96,12 +105,12 @@ func main() {
 			said = read(client, c)
 		case "consume":
 			if members == nil {
-				members = startGroup(c.Group, c.Log, nil)
+				members = startGroup(c)
 			}
 			said = answer{"polled": members.take()}
 		case "report":
 			if members == nil {
-				members = startGroup(c.Group, c.Log, c.Offsets)
+				members = startGroup(c)
 			}
 			said = answer{"ok": members.report(c.Last)}
 		default:
@@ -193,16 +202,26 @@ func anyGateway(client *kgo.Client) *kgo.Broker {
 // Fetches once from any gateway. It also returns the offset at which to continue.
 func fetch(ctx context.Context, client *kgo.Client, name string, offset int64, maxBytes, waitMs int32) (kgo.FetchPartition, int64, error) {
 	topic, partition := partitionOf(name)
+	id, err := topicID(ctx, client, topic)
+	if err != nil {
+		return kgo.FetchPartition{}, offset, err
+	}
 	request, from := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	from.Partition, from.FetchOffset, from.PartitionMaxBytes = partition, offset, maxBytes
 	request.MinBytes, request.MaxWaitMillis = 1, waitMs
-	request.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
 	response, err := request.RequestWith(ctx, anyGateway(client))
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
 	if err != nil {
 		return kgo.FetchPartition{}, offset, err
 	}
 	options := kgo.ProcessFetchPartitionOpts{Offset: offset, Topic: topic, Partition: partition}
 	fetched, next := kgo.ProcessFetchPartition(options, &response.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+	if errors.Is(fetched.Err, kerr.UnknownTopicID) {
+		delete(topicIDs, topic)
+	}
 	return fetched, next, fetched.Err
 }
 
