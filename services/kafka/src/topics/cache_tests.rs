@@ -64,7 +64,7 @@ async fn a_missing_topic_is_neither_cached_nor_recalled() {
 #[test]
 fn callers_share_no_view_and_only_unused_views_are_evicted() {
     let topics = Topics::default();
-    let view = |topic: &str, caller| topics.0.lock().view(topic, caller);
+    let view = |topic: &str, caller| topics.generations.lock().view(topic, caller);
     let (busy, idle) = (view("t", 1), view("t", 2));
     assert!(!Arc::ptr_eq(&busy, &idle));
     for other in 0..3 * GENERATION {
@@ -72,6 +72,6 @@ fn callers_share_no_view_and_only_unused_views_are_evicted() {
         assert!(Arc::ptr_eq(&view("t", 1), &busy));
     }
     assert!(!Arc::ptr_eq(&view("t", 2), &idle));
-    let Generations { young, old, .. } = &*topics.0.lock();
+    let Generations { young, old, .. } = &*topics.generations.lock();
     assert!(young.len() + old.len() <= 2 * GENERATION);
 }
