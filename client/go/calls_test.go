@@ -415,7 +415,7 @@ func TestInvalidRequestsAreNotSent(t *testing.T) {
 			"a large record":                {{Value: big}},
 			"a large batch":                 {{Value: big[1:]}, {Value: big[1:]}, {Value: big[1:]}, {Value: big[1:]}},
 			"a long key":                    {{Key: big[:quorate.MaxKeyBytes+1]}},
-			"many headers":                  {{Headers: make([]quorate.Header, quorate.MaxHeaders+1)}},
+			"many headers":                  {{Headers: make([]quorate.Header, quorate.MaxHeaders+quorate.MaxRecordBytes/8+1)}},
 			"a header that no one can read": {{Headers: []quorate.Header{{Name: "\xff"}}}},
 			"a deletion without a key":      {{Deleted: true}},
 		} {

@@ -186,14 +186,18 @@ func (l DeadLetter) label(record Record, log, cursor string) Record {
 	}
 	original := record
 	record.Headers, record.NullHeaders = nil, nil
+	nulls := original.nullHeaderSet()
 	for at, header := range original.Headers {
 		if !slices.ContainsFunc(origin, func(added Header) bool { return added.Name == header.Name }) {
-			record.addHeader(header, original.isNullHeader(at))
+			record.addHeader(header, nulls[at])
 		}
 	}
 	own := record.Headers
 	for _, added := range [][]Header{origin, origin[:len(origin)-1]} {
-		if record.Headers = slices.Concat(own, added); record.check() == nil {
+		record.Headers = slices.Concat(own, added)
+		// The record's own headers show that the cluster accepts large ones. Otherwise it may not.
+		isAccepted := original.hasLargeHeaders() || !record.hasLargeHeaders()
+		if isAccepted && record.check() == nil {
 			return record
 		}
 	}

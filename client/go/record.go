@@ -14,7 +14,8 @@ import (
 
 // Limits of records and batches. Nodes have the same (docs/reference/limits.md).
 const (
-	// MaxRecordBytes is the largest size of a record: value, key and headers together.
+	// MaxRecordBytes is the largest size of a record: value, key and headers together. Each header after the first
+	// MaxHeaders counts 8 bytes more than its name and value.
 	MaxRecordBytes = 1 << 20
 	// MaxBatchBytes is the largest size of a serialized batch.
 	MaxBatchBytes = 4 << 20
@@ -22,11 +23,16 @@ const (
 	MaxBatchRecords = 65_536
 	// MaxKeyBytes is the longest key of a record.
 	MaxKeyBytes = 64 << 10
-	// MaxHeaders is the largest number of headers of one record.
+	// MaxHeaders is the largest number of headers of one record while a node runs a release before 0.9.0. After
+	// that, only MaxRecordBytes limits them.
 	MaxHeaders = 64
-	// MaxHeaderBytes is the largest size of all headers of one record: names and values together.
+	// MaxHeaderBytes is the largest size of all headers of one record, names and values together, while a node runs
+	// a release before 0.9.0.
 	MaxHeaderBytes = 64 << 10
 )
+
+// What each header after the first MaxHeaders adds to a record's size.
+const headerOverheadBytes = 8
 
 // Record is what logs consist of.
 type Record struct {
@@ -138,13 +144,17 @@ func (r *Record) check() *Error {
 	if err := within("a record key of", len(r.Key), "MAX_KEY_BYTES", MaxKeyBytes); err != nil {
 		return err
 	}
-	if err := within("the number of headers", len(r.Headers), "MAX_HEADERS", MaxHeaders); err != nil {
-		return err
+	overhead := max(len(r.Headers)-MaxHeaders, 0) * headerOverheadBytes
+	return within("a record of", len(r.Value)+len(r.Key)+headers+overhead, "MAX_RECORD_BYTES", MaxRecordBytes)
+}
+
+// Reports whether nodes before release 0.9.0 refuse the record because of its headers.
+func (r *Record) hasLargeHeaders() bool {
+	size := 0
+	for _, header := range r.Headers {
+		size += len(header.Name) + len(header.Value)
 	}
-	if err := within("record headers of", headers, "MAX_HEADER_BYTES", MaxHeaderBytes); err != nil {
-		return err
-	}
-	return within("a record of", len(r.Value)+len(r.Key)+headers, "MAX_RECORD_BYTES", MaxRecordBytes)
+	return len(r.Headers) > MaxHeaders || size > MaxHeaderBytes
 }
 
 // Encoded records. A batch is a serialized RecordBatch, which is a sequence of length-prefixed records. Two
@@ -197,8 +207,16 @@ func appendRecords(out []byte, records []Record) []byte {
 
 func (r *Record) isNull() bool { return r.NullValue && r.Key == nil && len(r.Value) == 0 }
 
-func (r *Record) isNullHeader(at int) bool {
-	return len(r.Headers[at].Value) == 0 && slices.Contains(r.NullHeaders, at)
+// The indexes of the headers whose value is null. A record can have too many to search a list for each.
+func (r *Record) nullHeaderSet() map[int]bool {
+	if len(r.NullHeaders) == 0 {
+		return nil
+	}
+	nulls := make(map[int]bool, len(r.NullHeaders))
+	for _, at := range r.NullHeaders {
+		nulls[at] = at >= 0 && at < len(r.Headers) && len(r.Headers[at].Value) == 0
+	}
+	return nulls
 }
 
 func (h *Header) size(isNull bool) int {
@@ -223,8 +241,9 @@ func (r *Record) size() int {
 	if r.Key != nil {
 		size += protowire.SizeTag(2) + protowire.SizeBytes(len(r.Key))
 	}
+	nulls := r.nullHeaderSet()
 	for at := range r.Headers {
-		size += protowire.SizeTag(3) + protowire.SizeBytes(r.Headers[at].size(r.isNullHeader(at)))
+		size += protowire.SizeTag(3) + protowire.SizeBytes(r.Headers[at].size(nulls[at]))
 	}
 	if r.Deleted {
 		size += protowire.SizeTag(4) + protowire.SizeVarint(1)
@@ -250,10 +269,11 @@ func (r *Record) appendTo(out []byte) []byte {
 		out = protowire.AppendTag(out, 2, protowire.BytesType)
 		out = protowire.AppendBytes(out, r.Key)
 	}
+	nulls := r.nullHeaderSet()
 	for at := range r.Headers {
 		header := &r.Headers[at]
 		out = protowire.AppendTag(out, 3, protowire.BytesType)
-		out = protowire.AppendVarint(out, uint64(header.size(r.isNullHeader(at))))
+		out = protowire.AppendVarint(out, uint64(header.size(nulls[at])))
 		if header.Name != "" {
 			out = protowire.AppendTag(out, 1, protowire.BytesType)
 			out = protowire.AppendString(out, header.Name)
@@ -262,7 +282,7 @@ func (r *Record) appendTo(out []byte) []byte {
 			out = protowire.AppendTag(out, 2, protowire.BytesType)
 			out = protowire.AppendBytes(out, header.Value)
 		}
-		if r.isNullHeader(at) {
+		if nulls[at] {
 			out = appendNumber(out, 3, 1)
 		}
 	}

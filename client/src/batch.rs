@@ -10,12 +10,13 @@ use prost::{
     Message,
     encoding::{decode_varint, encode_varint, encoded_len_varint},
 };
-use quorate_packing::{MAX_PLAIN_BYTES, Packed, Packing, kafka};
+use quorate_packing::{MAX_PLAIN_BYTES, Packed, Packing, record_bytes};
 use quorate_proto::v1 as wire;
 
 use crate::errors::{Error, Result};
 
-/// Largest size of a record in bytes: value, key and headers together.
+/// Largest size of a record in bytes: value, key and headers together. Each header after the first
+/// [`MAX_HEADERS`] counts 8 bytes more than its name and value.
 pub const MAX_RECORD_BYTES: usize = 1024 * 1024;
 /// Largest size of a serialized batch in bytes.
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
@@ -23,12 +24,15 @@ pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 pub const MAX_BATCH_RECORDS: usize = 65_536;
 /// Longest key of a record, in bytes.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
-/// Maximum number of headers of one record.
+/// Maximum number of headers of one record while a node runs a release before 0.9.0. After that,
+/// only [`MAX_RECORD_BYTES`] limits them.
 pub const MAX_HEADERS: usize = 64;
-/// Largest size of all headers of one record in bytes: names and values together.
+/// Largest size of all headers of one record in bytes, names and values together, while a node runs
+/// a release before 0.9.0.
 pub const MAX_HEADER_BYTES: usize = 64 * 1024;
 
-const _: () = assert!(MAX_BATCH_BYTES == MAX_PLAIN_BYTES && MAX_HEADERS == kafka::MAX_HEADERS);
+const _: () = assert!(MAX_BATCH_BYTES == MAX_PLAIN_BYTES);
+const _: () = assert!(MAX_RECORD_BYTES == quorate_packing::MAX_RECORD_BYTES);
 
 /// Tag of a record in a serialized batch: field 1, length-delimited.
 const RECORD_TAG: u8 = 0x0a;
@@ -74,8 +78,16 @@ impl Record {
 
     fn check(&self) -> Result<()> {
         let key = self.key.as_ref().map_or(0, Bytes::len);
-        let header_bytes = self.headers.iter().map(|(k, v)| k.len() + v.len()).sum();
-        check_sizes(self.value.len(), key, self.headers.len(), header_bytes)
+        check_sizes(self.value.len(), key, self.headers.len(), self.header_bytes())
+    }
+
+    fn header_bytes(&self) -> usize {
+        self.headers.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+
+    /// Whether nodes before release 0.9.0 refuse the record because of its headers.
+    pub(crate) fn has_large_headers(&self) -> bool {
+        self.headers.len() > MAX_HEADERS || self.header_bytes() > MAX_HEADER_BYTES
     }
 
     fn into_wire(self) -> wire::Record {
@@ -105,7 +117,8 @@ pub struct RecordDetails {
     pub null_value: bool,
     /// The writer's time for it, in milliseconds since the Unix epoch.
     pub timestamp_ms: Option<i64>,
-    /// The positions of the headers whose value is null rather than empty.
+    /// The positions of the headers whose value is null rather than empty. A read returns them in
+    /// ascending order.
     pub null_headers: Vec<usize>,
     /// Only in a table: see [`Row::ttl_ms`](crate::table::Row::ttl_ms).
     pub ttl_ms: Option<u64>,
@@ -120,10 +133,12 @@ impl RecordDetails {
 
     /// Removes the headers with these names from `record`, whose details these are.
     pub fn remove_headers(&mut self, record: &mut Record, names: &[&str]) {
-        let nulls = std::mem::take(&mut self.null_headers);
+        let mut nulls = std::mem::take(&mut self.null_headers);
+        nulls.sort_unstable();
         let headers = std::mem::take(&mut record.headers).into_iter().enumerate();
         for (at, header) in headers.filter(|(_, (name, _))| !names.contains(&name.as_str())) {
-            self.null_headers.extend(nulls.contains(&at).then_some(record.headers.len()));
+            self.null_headers
+                .extend(nulls.binary_search(&at).is_ok().then_some(record.headers.len()));
             record.headers.push(header);
         }
     }
@@ -161,9 +176,8 @@ impl From<&'static [u8]> for Record {
 
 fn check_sizes(value: usize, key: usize, headers: usize, header_bytes: usize) -> Result<()> {
     within("a record key of", key, "MAX_KEY_BYTES", MAX_KEY_BYTES)?;
-    within("the number of headers", headers, "MAX_HEADERS", MAX_HEADERS)?;
-    within("record headers of", header_bytes, "MAX_HEADER_BYTES", MAX_HEADER_BYTES)?;
-    within("a record of", value + key + header_bytes, "MAX_RECORD_BYTES", MAX_RECORD_BYTES)
+    let size = record_bytes(value + key + header_bytes, headers);
+    within("a record of", size, "MAX_RECORD_BYTES", MAX_RECORD_BYTES)
 }
 
 fn within(what: &str, actual: usize, limit: &str, max: usize) -> Result<()> {
@@ -367,8 +381,10 @@ impl BatchBuilder {
             *details;
         let mut record =
             wire::Record { deleted, null_value, timestamp_ms, ttl_ms, ..record.into_wire() };
-        for (at, header) in record.headers.iter_mut().enumerate() {
-            header.null_value = null_headers.contains(&at);
+        for at in null_headers {
+            if let Some(header) = record.headers.get_mut(*at) {
+                header.null_value = true;
+            }
         }
         self.push_wire(&record)
     }

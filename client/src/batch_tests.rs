@@ -95,9 +95,9 @@ fn limits_are_named() {
         ("sum", Record::new(big(MAX_RECORD_BYTES)).with_key("k"), Some("MAX_RECORD_BYTES")),
         ("largest key", Record::default().with_key(big(MAX_KEY_BYTES)), None),
         ("key", Record::default().with_key(big(MAX_KEY_BYTES + 1)), Some("MAX_KEY_BYTES")),
-        ("most headers", headers(MAX_HEADERS, 1), None),
-        ("headers", headers(MAX_HEADERS + 1, 1), Some("MAX_HEADERS")),
-        ("header bytes", headers(2, MAX_HEADER_BYTES / 2), Some("MAX_HEADER_BYTES")),
+        ("most headers", headers(MAX_HEADERS + 116_501, 0), None),
+        ("headers", headers(MAX_HEADERS + 116_502, 0), Some("MAX_RECORD_BYTES")),
+        ("header bytes", headers(2, MAX_RECORD_BYTES / 2), Some("MAX_RECORD_BYTES")),
     ];
     for (what, record, limit) in table {
         let mut builder = BatchBuilder::new();

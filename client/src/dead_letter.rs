@@ -114,12 +114,19 @@ impl DeadLetter {
             self.attempts.to_string(),
             self.error.char_indices().take_while(fits).map(|(_, c)| c).collect(),
         ];
+        let had_large_headers = record.has_large_headers();
         let with = |count: usize| {
             let mut record = record.clone();
             let added = Self::HEADERS.iter().zip(&values).take(count);
             record
                 .headers
                 .extend(added.map(|(name, value)| ((*name).to_owned(), value.clone().into())));
+            // The record's own headers show that the cluster accepts large ones. Otherwise it may not.
+            if record.has_large_headers() && !had_large_headers {
+                return Err(Error::invalid(
+                    "the headers may exceed the limits of earlier releases",
+                ));
+            }
             let mut batch = BatchBuilder::new();
             batch.push_detailed(record, &details)?;
             batch.build()
@@ -293,6 +300,7 @@ mod tests {
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES - 200])).len(), 4);
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES])).len(), 0);
         let many = (0..MAX_HEADERS).fold(Record::new("x"), |record, _| record.with_header("h", ""));
-        assert_eq!(headers(many).len(), MAX_HEADERS);
+        assert_eq!(headers(many.clone()).len(), MAX_HEADERS);
+        assert_eq!(headers(many.with_header("h", "")).len(), MAX_HEADERS + 6);
     }
 }

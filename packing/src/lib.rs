@@ -9,7 +9,7 @@
 //! | `packed` | [`pack`] and [`Packed::unpack`] |
 //! | [`kafka`] | Kafka's record batches and their codecs |
 //! | `zstd` | zstd frames, for both packings |
-//! | `record` | writing a record of a plain batch |
+//! | `record` | writing a record of a plain batch, and the size that its limit counts |
 //! | [`input`] | reading numbers and strings from untrusted bytes |
 //! | `pool` | contexts and buffers that are used again |
 
@@ -26,5 +26,5 @@ mod zstd;
 pub use self::{
     error::UnpackError,
     packed::{MAX_PLAIN_BYTES, MIN_PACKED_BYTES, Packed, Packing, is_promising, pack},
-    record::Record,
+    record::{FREE_HEADERS, HEADER_OVERHEAD_BYTES, MAX_RECORD_BYTES, Record, record_bytes},
 };

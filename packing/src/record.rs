@@ -22,6 +22,23 @@ const HEADER_NULL_VALUE: u8 = 3;
 /// Bytes of a bool that is true.
 const FLAG_BYTES: usize = 2;
 
+/// The limit on [`record_bytes`].
+pub const MAX_RECORD_BYTES: usize = 1 << 20;
+
+/// This many headers of a record count only with their names and values. Earlier releases allow no more, and every
+/// record that they accept stays valid.
+pub const FREE_HEADERS: usize = 64;
+
+/// What each further header counts in addition. It covers the header's framing, so a stored record is hardly larger
+/// than the limit, and it bounds the memory that a reader needs for empty headers.
+pub const HEADER_OVERHEAD_BYTES: usize = 8;
+
+/// Returns the size of a record whose key, value and headers have `content_bytes` together.
+#[must_use]
+pub const fn record_bytes(content_bytes: usize, headers: usize) -> usize {
+    content_bytes + headers.saturating_sub(FREE_HEADERS) * HEADER_OVERHEAD_BYTES
+}
+
 /// A record whose values may be null. A key with a null value is a deletion.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {

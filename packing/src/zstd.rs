@@ -34,11 +34,15 @@ static DECOMPRESSORS: Pool<DCtx<'static>> = Pool::new(DCtx::create);
 
 /// Returns a frame that [`unpack`] accepts, unless it would exceed `limit`.
 pub(crate) fn compress(content: &[u8], limit: usize) -> Option<Vec<u8>> {
+    compress_at(LEVEL, content, limit)
+}
+
+pub(crate) fn compress_at(level: i32, content: &[u8], limit: usize) -> Option<Vec<u8>> {
     COMPRESSORS.with(|(context, buffer)| {
         if buffer.len() < limit {
             *buffer = vec![0; limit];
         }
-        let length = context.compress(&mut buffer[..limit], content, LEVEL).ok()?;
+        let length = context.compress(&mut buffer[..limit], content, level).ok()?;
         let mut frame = buffer[..length].to_vec();
         widen_window(&mut frame, content.len());
         Some(frame)

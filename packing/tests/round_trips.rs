@@ -42,3 +42,18 @@ fn records_may_be_longer_in_kafkas_format_than_in_the_plain_batch() {
     let packed = kafka::sample(&vec![&b"a"[..]; 20_000], 0);
     assert!(packed.unpack().unwrap() == b"\x0a\x05\x0a\x01a\x28\x00".repeat(20_000));
 }
+
+#[test]
+fn what_a_gateway_compresses_is_accepted_by_nodes() {
+    let uncompressed = with_body(kafka::UNCOMPRESSED, golden_records());
+    let highest = kafka::Header::of(ZSTD_STREAMED).unwrap().max_timestamp_ms;
+    let mut batch = uncompressed.clone();
+    let header = kafka::Header::of(&uncompressed).unwrap();
+    kafka::Header { max_timestamp_ms: highest, ..header }.seal(&mut batch);
+    for codec in [kafka::GZIP, kafka::SNAPPY, kafka::LZ4, kafka::ZSTD] {
+        let compressed = kafka::compress(&batch, codec).unwrap();
+        assert_eq!(kafka::Header::of(&compressed).unwrap().codec(), codec);
+        assert_eq!(unpack(Packing::Kafka, &compressed, PLAIN.len()).unwrap(), PLAIN);
+    }
+    assert_eq!(kafka::compress(&batch, kafka::UNCOMPRESSED), None);
+}

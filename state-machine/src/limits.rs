@@ -60,8 +60,9 @@ limits! {
     /// on most systems.
     Replicated MAX_LOG_NAME_BYTES as "log_name": usize = 255;
 
-    /// Largest record: value, key and headers together, bytes. Larger things belong in an object
-    /// store, with a reference here.
+    /// Largest record: value, key and headers together, bytes. Each header after the 64th counts 8
+    /// bytes more than its name and value. Larger things belong in an object store, with a reference
+    /// here.
     Edge MAX_RECORD_BYTES as "record_bytes": usize = 1024 * 1024;
 
     /// Largest serialized batch, bytes. A batch is atomic, stored as one value, and held in memory
@@ -75,12 +76,12 @@ limits! {
     /// Longest record key, bytes. Keys identify things; they are not for payload.
     Edge MAX_KEY_BYTES as "key_bytes": usize = 64 * 1024;
 
-    /// Most headers of one record. HTTP servers commonly accept as many.
-    Edge MAX_HEADERS as "headers": usize = 64;
+    /// Most headers of one record below format level 14. From that level on, only the record's size
+    /// limits them.
+    Edge MAX_HEADERS: usize = 64;
 
-    /// Keys and values of all headers of one record, bytes. Headers are for routing and tracing,
-    /// not for payload.
-    Edge MAX_HEADER_BYTES as "header_bytes": usize = 64 * 1024;
+    /// Names and values of all headers of one record below format level 14, bytes.
+    Edge MAX_HEADER_BYTES: usize = 64 * 1024;
 
     /// Size at which the proposer adds no more commands to an entry, bytes. The costs per entry
     /// hardly matter at 1 MiB, and several such entries still fit into one AppendEntries message.
@@ -275,6 +276,8 @@ limits! {
 const _: () = {
     assert!(MAX_LOG_NAME_BYTES <= u8::MAX as usize, "a name's length is one byte of an entry");
     assert!(MAX_KEY_BYTES + MAX_HEADER_BYTES < MAX_RECORD_BYTES, "a record can carry a value too");
+    assert!(MAX_RECORD_BYTES == quorate_packing::MAX_RECORD_BYTES, "unpacking has the same limit");
+    assert!(MAX_HEADERS == quorate_packing::FREE_HEADERS, "records of earlier levels stay valid");
     assert!(MAX_RECORD_BYTES < MAX_BATCH_BYTES, "the largest record fits into a batch");
     assert!(MAX_BATCH_BYTES < MAX_MULTI_BYTES, "the largest batch fits into an entry");
     assert!(TARGET_ENTRY_BYTES + MAX_BATCH_BYTES <= MAX_ENTRY_BYTES, "one batch over the target");
@@ -394,8 +397,7 @@ pub fn check_batch_records(records: usize) -> Result<(), LimitExceeded> {
 /// Checks the sizes of one record.
 ///
 /// # Errors
-/// [`LimitExceeded`] naming the first of [`MAX_KEY_BYTES`], [`MAX_HEADERS`], [`MAX_HEADER_BYTES`]
-/// and [`MAX_RECORD_BYTES`] that is exceeded.
+/// [`LimitExceeded`] naming the first of [`MAX_KEY_BYTES`] and [`MAX_RECORD_BYTES`] that is exceeded.
 pub fn check_record(
     value: usize,
     key: usize,
@@ -403,9 +405,8 @@ pub fn check_record(
     header_bytes: usize,
 ) -> Result<(), LimitExceeded> {
     check("a record key", "bytes", key, "key_bytes", MAX_KEY_BYTES)?;
-    check("a record", "headers", headers, "headers", MAX_HEADERS)?;
-    check("record headers", "bytes", header_bytes, "header_bytes", MAX_HEADER_BYTES)?;
-    check("a record", "bytes", value + key + header_bytes, "record_bytes", MAX_RECORD_BYTES)
+    let size = quorate_packing::record_bytes(value + key + header_bytes, headers);
+    check("a record", "bytes", size, "record_bytes", MAX_RECORD_BYTES)
 }
 
 /// Checks the number of parts of a multi-append.
@@ -480,8 +481,9 @@ mod tests {
         assert!(check_record(MAX_RECORD_BYTES - 2, 1, 1, 1).is_ok());
         assert_eq!(check_record(MAX_RECORD_BYTES, 1, 0, 0).unwrap_err().limit, "record_bytes");
         assert_eq!(check_record(0, MAX_KEY_BYTES + 1, 0, 0).unwrap_err().limit, "key_bytes");
-        assert_eq!(check_record(0, 0, 65, 0).unwrap_err().limit, "headers");
-        assert_eq!(check_record(0, 0, 1, 65_537).unwrap_err().limit, "header_bytes");
+        assert!(check_record(0, 0, 64, MAX_RECORD_BYTES).is_ok());
+        assert!(check_record(0, 0, 65, MAX_RECORD_BYTES - 8).is_ok());
+        assert_eq!(check_record(0, 0, 65, MAX_RECORD_BYTES - 7).unwrap_err().limit, "record_bytes");
         assert_eq!(check_multi_parts(65).unwrap_err().limit, "multi_parts");
         assert_eq!(check_entry_bytes(MAX_MULTI_BYTES + 1).unwrap_err().value as usize, {
             MAX_MULTI_BYTES

@@ -278,8 +278,9 @@ fn limits_are_checked_at_their_boundary() {
     assert_eq!(limit(vec![key(MAX_KEY_BYTES)]), None);
     assert_eq!(limit(vec![key(MAX_KEY_BYTES + 1)]), Some("key_bytes"));
     let headers = |n: usize| Record { headers: vec![Header::default(); n], ..Record::default() };
-    assert_eq!(limit(vec![headers(MAX_HEADERS)]), None);
-    assert_eq!(limit(vec![headers(MAX_HEADERS + 1)]), Some("headers"));
+    let most_headers = MAX_HEADERS + MAX_RECORD_BYTES / 8;
+    assert_eq!(limit(vec![headers(most_headers)]), None);
+    assert_eq!(limit(vec![headers(most_headers + 1)]), Some("record_bytes"));
     assert_eq!(limit(vec![value(0); MAX_BATCH_RECORDS]), None);
     assert_eq!(limit(vec![value(0); MAX_BATCH_RECORDS + 1]), Some("batch_records"));
     // Each record takes 8 bytes more than its value.
@@ -291,6 +292,20 @@ fn limits_are_checked_at_their_boundary() {
     );
     let header = |n: usize| Header { key: "k".into(), value: vec![1; n - 1], null_value: false };
     let record = |n| Record { headers: vec![header(1000), header(n)], ..Record::default() };
-    assert_eq!(limit(vec![record(64 * 1024 - 1000)]), None);
-    assert_eq!(limit(vec![record(64 * 1024 - 999)]), Some("header_bytes"));
+    assert_eq!(limit(vec![record(MAX_RECORD_BYTES - 1000)]), None);
+    assert_eq!(limit(vec![record(MAX_RECORD_BYTES - 999)]), Some("record_bytes"));
+}
+
+#[test]
+fn headers_that_earlier_releases_refuse_need_level_14() {
+    let level = |count: usize, bytes: usize| {
+        let header = Header { value: vec![1; bytes], ..Header::default() };
+        let records = vec![Record { headers: vec![header; count], ..Record::default() }];
+        let (_, level) =
+            Batch::check(RecordBatch { records }.encode_to_vec().into(), None).unwrap();
+        level.0
+    };
+    assert_eq!(level(MAX_HEADERS, 1024), 1);
+    assert_eq!(level(MAX_HEADERS, 1025), 14);
+    assert_eq!(level(MAX_HEADERS + 1, 0), 14);
 }

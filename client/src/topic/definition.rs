@@ -171,9 +171,10 @@ impl Topic {
         partition_for(key, self.partitions)
     }
 
-    /// The settings as the first log has them, also while a change is being applied.
+    /// The settings as the first log has them, also while a change is being applied, with their
+    /// [real](Settings::real) values.
     pub fn settings_in_effect(&self) -> Settings {
-        limits::in_effect(self)
+        limits::in_effect(self).real()
     }
 
     /// Whether the partitions are tables.

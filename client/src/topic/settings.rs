@@ -6,10 +6,14 @@ use super::TopicError;
 
 /// Whether old records are compacted, deleted, or both.
 pub const POLICY: &str = "cleanup.policy";
+/// The codec with which Kafka's consumers get new records.
+pub const COMPRESSION_TYPE: &str = "compression.type";
 /// How long a compacted topic keeps tombstones.
 pub const DELETE_RETENTION_MS: &str = "delete.retention.ms";
 /// The longest time for which a record stays uncompacted.
 pub const MAX_COMPACTION_LAG_MS: &str = "max.compaction.lag.ms";
+/// The largest record that Kafka's producers may send in a compressed batch.
+pub const MAX_DECOMPRESSED_BYTES: &str = "max.decompressed.message.bytes";
 /// The largest batch that Kafka's producers may send.
 pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 /// The shortest time for which a record stays uncompacted.
@@ -22,6 +26,10 @@ pub const RETENTION_MS: &str = "retention.ms";
 pub const SEGMENT_BYTES: &str = "segment.bytes";
 /// The age of a partition's uncompacted part.
 pub const SEGMENT_MS: &str = "segment.ms";
+/// How far in the future the timestamp of a Kafka producer's record may be.
+pub const TIMESTAMP_AFTER_MAX_MS: &str = "message.timestamp.after.max.ms";
+/// How far in the past it may be.
+pub const TIMESTAMP_BEFORE_MAX_MS: &str = "message.timestamp.before.max.ms";
 /// Whether Kafka's consumers get the producer's time or the leader's.
 pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
@@ -50,14 +58,14 @@ pub enum Kind {
 /// A setting's name, kind and default.
 pub type Definition = (&'static str, Kind, &'static str);
 
-/// Those of Apache Kafka 4.4. Two defaults differ, because they describe what happens here: records don't expire, and
-/// timestamps may be in the future.
+/// Those of Apache Kafka 4.4. Four defaults differ, because they describe what happens here: records don't expire,
+/// timestamps may be in the future, a record has at most 1 MiB, and compaction doesn't wait for a ratio.
 pub const DEFINITIONS: &[Definition] = &[
     (POLICY, Kind::List(&["compact", "delete"]), "delete"),
     ("compression.gzip.level", Kind::Int(-1, 9), "-1"),
     ("compression.lz4.level", Kind::Int(1, 17), "9"),
     (
-        "compression.type",
+        COMPRESSION_TYPE,
         Kind::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
         "producer",
     ),
@@ -73,12 +81,12 @@ pub const DEFINITIONS: &[Definition] = &[
     ("local.retention.bytes", Kind::Long(-2), "-2"),
     ("local.retention.ms", Kind::Long(-2), "-2"),
     (MAX_COMPACTION_LAG_MS, Kind::Long(1), UNLIMITED),
-    ("max.decompressed.message.bytes", Kind::Int(1, 2_147_483_639), "2147483639"),
+    (MAX_DECOMPRESSED_BYTES, Kind::Int(1, 2_147_483_639), "1048576"),
     (MAX_MESSAGE_BYTES, Kind::Int(0, INT_MAX), "1048588"),
-    ("message.timestamp.after.max.ms", Kind::Long(0), UNLIMITED),
-    ("message.timestamp.before.max.ms", Kind::Long(0), UNLIMITED),
+    (TIMESTAMP_AFTER_MAX_MS, Kind::Long(0), UNLIMITED),
+    (TIMESTAMP_BEFORE_MAX_MS, Kind::Long(0), UNLIMITED),
     (TIMESTAMP_TYPE, Kind::OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime"),
-    ("min.cleanable.dirty.ratio", Kind::Ratio, "0.5"),
+    ("min.cleanable.dirty.ratio", Kind::Ratio, "0.0"),
     (MIN_COMPACTION_LAG_MS, Kind::Long(0), "0"),
     ("min.insync.replicas", Kind::Int(1, INT_MAX), "1"),
     ("preallocate", Kind::Boolean, "false"),
@@ -95,6 +103,23 @@ pub const DEFINITIONS: &[Definition] = &[
     (SEGMENT_MS, Kind::Long(1), "604800000"),
     ("unclean.leader.election.enable", Kind::Boolean, "false"),
 ];
+
+/// These behave like their defaults, whatever they are set to.
+const FIXED: &[&str] = &[
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.zstd.level",
+    "errors.deadletterqueue.group.enable",
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "min.cleanable.dirty.ratio",
+    "min.insync.replicas",
+    "remote.storage.enable",
+    "unclean.leader.election.enable",
+];
+
+/// These can't raise the limit on a record's size, which their defaults describe.
+const AT_MOST_DEFAULT: &[&str] = &[MAX_DECOMPRESSED_BYTES, MAX_MESSAGE_BYTES];
 
 pub(super) fn invalid(message: impl Into<String>) -> TopicError {
     TopicError::InvalidSetting(message.into())
@@ -239,6 +264,25 @@ impl Settings {
         }
     }
 
+    /// Replaces each value that can't be honoured with the one that describes what happens.
+    #[must_use]
+    pub fn real(mut self) -> Self {
+        let defaults = Self::default();
+        let is_lowered = |name| self.number(name) < defaults.number(name);
+        let capped: Vec<_> = AT_MOST_DEFAULT.iter().filter(|name| !is_lowered(name)).collect();
+        for name in FIXED.iter().chain(capped) {
+            if let Some(value) = self.0.get_mut(name) {
+                defaults.value(name).clone_into(value);
+            }
+        }
+        // Tables store plain batches, and so do records without their producer's times.
+        let is_plain = self.compacts() || self.value(TIMESTAMP_TYPE) == "LogAppendTime";
+        if is_plain && self.value(COMPRESSION_TYPE) != "producer" {
+            self.0.insert(COMPRESSION_TYPE, "uncompressed".to_owned());
+        }
+        self
+    }
+
     /// Checks what concerns several settings.
     pub fn check(&self) -> Result<(), TopicError> {
         if self.number(MIN_COMPACTION_LAG_MS) > self.number(MAX_COMPACTION_LAG_MS) {
@@ -283,6 +327,21 @@ mod tests {
             let refused = matches!(settings.set(name, value), Err(TopicError::InvalidSetting(_)));
             assert_eq!(settings.given(name), expected, "{name}={value}");
             assert_eq!(refused, expected.is_none());
+        }
+    }
+
+    #[test]
+    fn a_value_that_is_not_honoured_is_replaced_with_the_real_one() {
+        for (name, value, real) in [
+            (MAX_MESSAGE_BYTES, "10485760", "1048588"),
+            (MAX_MESSAGE_BYTES, "2000", "2000"),
+            ("min.insync.replicas", "2", "1"),
+            (COMPRESSION_TYPE, "gzip", "gzip"),
+            (RETENTION_MS, "5", "5"),
+        ] {
+            let mut settings = Settings::default();
+            settings.set(name, value).unwrap();
+            assert_eq!(settings.real().iter().collect::<Vec<_>>(), [(name, real)]);
         }
     }
 

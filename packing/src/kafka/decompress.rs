@@ -21,7 +21,7 @@ use crate::{
 
 /// Begins the framing of the library snappy-java. Other clients send one raw block.
 pub const SNAPPY_FRAMED: &[u8] = b"\x82SNAPPY\0";
-const SNAPPY_VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
+pub(super) const SNAPPY_VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 
 /// Begins a member that is deflated and has no optional fields (RFC 1952).
 const GZIP_START: [u8; 4] = [0x1f, 0x8b, 8, 0];

@@ -7,18 +7,16 @@
 //! |---|---|
 //! | `header` | the fixed part of a batch, and the walk over several batches |
 //! | `decompress`, `lz4` | the codecs, into a buffer of a fixed size |
+//! | `compress` | the other direction, for gateways |
 //! | `records` | the records of a batch |
 
+mod compress;
 mod decompress;
 mod header;
 mod lz4;
 mod records;
 
-pub use self::{
-    decompress::SNAPPY_FRAMED,
-    header::*,
-    records::{MAX_HEADERS, Records},
-};
+pub use self::{compress::compress, decompress::SNAPPY_FRAMED, header::*, records::Records};
 use crate::{
     MAX_PLAIN_BYTES, Packed, Packing, Record, UnpackError, error::require, input::to_zigzag,
     pool::Pool, record::put_varint, zstd,

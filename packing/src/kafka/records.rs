@@ -6,14 +6,14 @@ use super::{
     header::{HEADER_BYTES, Header, ZSTD},
 };
 use crate::{
-    Record, UnpackError,
+    FREE_HEADERS, HEADER_OVERHEAD_BYTES, MAX_RECORD_BYTES, Record, UnpackError,
     error::require,
     input::{Input, from_zigzag},
     zstd,
 };
 
-/// The most headers that a record may have.
-pub const MAX_HEADERS: usize = 64;
+/// A record with more headers is too large, even if they are all empty.
+const MAX_HEADERS: usize = FREE_HEADERS + MAX_RECORD_BYTES / HEADER_OVERHEAD_BYTES;
 
 /// Reads the records of a batch. The batch is valid only if [`Self::read`] reaches its end.
 #[derive(Debug)]
@@ -82,7 +82,10 @@ impl<'a> Records<'a> {
         }
         let Some(fields) = self.fields() else {
             return Err(UnpackError::Malformed(match self.headers.len() > MAX_HEADERS {
-                true => format!("record {number} is over the limit MAX_HEADERS = {MAX_HEADERS}"),
+                true => format!(
+                    "record {number} has more than {MAX_HEADERS} headers, so it is over the limit \
+                     MAX_RECORD_BYTES = {MAX_RECORD_BYTES}"
+                ),
                 false => format!("record {number} of the batch is malformed"),
             }));
         };

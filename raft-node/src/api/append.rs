@@ -53,7 +53,8 @@ async fn any_part(
         }
     };
     let (level, what) = match level {
-        FormatLevel::SAFEGUARDS => (level, "a time to live"),
+        FormatLevel::SAFEGUARDS if batch.fields.has_ttl => (level, "a time to live"),
+        FormatLevel::SAFEGUARDS => (level, "a record with more than 64 headers or 64 KiB of them"),
         _ if counting.is_some() => (FormatLevel::KAFKA, "a producer that counts records"),
         FormatLevel::KAFKA => (level, "a record with a timestamp or a null value"),
         _ => (level, "a record that deletes its key"),

@@ -105,7 +105,12 @@ fn text(
     let (value, value_base64) = value.filter(|_| !details.deleted).map(shown).unwrap_or_default();
     let headers = headers.iter().enumerate().map(|(at, (name, value))| {
         let (value, value_base64) = shown(value);
-        HeaderView { name, value, value_base64, null_value: details.null_headers.contains(&at) }
+        HeaderView {
+            name,
+            value,
+            value_base64,
+            null_value: details.null_headers.binary_search(&at).is_ok(),
+        }
     });
     let view = View {
         offset,

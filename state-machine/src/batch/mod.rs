@@ -126,6 +126,10 @@ impl Batch {
             let record = record?;
             record.check_limits()?;
             level = level.max(record.level());
+            // Every release can apply such a record, so this is no part of its own level, which apply checks.
+            if record.has_large_headers() {
+                level = level.max(FormatLevel::SAFEGUARDS);
+            }
             fields.latest_ms = fields.latest_ms.max(record.timestamp_ms);
             fields.all_stamped &= record.timestamp_ms.is_some();
             fields.has_nulls |= record.has_nulls;

@@ -1,7 +1,7 @@
 //! Reads a batch in place.
 
 use super::BatchError;
-use crate::limits::{LimitExceeded, check_record};
+use crate::limits::{LimitExceeded, MAX_HEADER_BYTES, MAX_HEADERS, check_record};
 
 /// Tag bytes: field number and wire type LEN. All fields with bytes have these.
 pub(super) const FIELD_1: u8 = 0x0a;
@@ -249,6 +249,11 @@ impl<'a> RecordView<'a> {
     #[must_use]
     pub fn headers(&self) -> Headers<'a> {
         Headers { left: self.content }
+    }
+
+    /// Whether releases before 0.9.0 would refuse the record because of its headers.
+    pub(super) fn has_large_headers(&self) -> bool {
+        self.header_count > MAX_HEADERS || self.header_bytes > MAX_HEADER_BYTES
     }
 
     /// Checks the record's sizes.

@@ -11,7 +11,7 @@ use proptest::{
     test_runner::{Config, RngSeed},
 };
 use prost::Message;
-use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_RECORD_BYTES};
+use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_RECORD_BYTES};
 use quorate_packing::kafka::{
     CHECKSUM_AT, CHECKSUM_FROM, CONTROL, HEADER_BYTES, LENGTH_FROM, LOG_APPEND_TIME, SNAPPY_FRAMED,
     TRANSACTIONAL,
@@ -226,7 +226,7 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
     use ResponseError::*;
     let one = |record: Record| plain(&[record]);
     let key = |length| one(Record { key: Some(vec![0; length]), ..Record::default() });
-    let headers = vec![(String::new(), None); 10 * MAX_HEADERS];
+    let headers = vec![(String::new(), None); MAX_RECORD_BYTES / 4];
     let valid = one(value(b"a".to_vec()));
     let changed = |at: usize, byte: u8| {
         let mut batch = valid.clone();
@@ -265,7 +265,7 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
             "MAX_BATCH_RECORDS",
         ),
         (key(65_537), any, InvalidRecord, "MAX_KEY_BYTES"),
-        (one(Record { headers, ..Record::default() }), any, InvalidRecord, "MAX_HEADERS"),
+        (one(Record { headers, ..Record::default() }), any, InvalidRecord, "MAX_RECORD_BYTES"),
         (valid.clone(), compacted, InvalidRecord, "with a key"),
         (key(4097), table, InvalidRecord, "MAX_TABLE_KEY_BYTES"),
     ];

@@ -196,7 +196,7 @@ fn most_bytes(row: &Row) -> usize {
 
 fn write_row(writer: &mut BatchWriter<'_>, row: &Row, append_time: bool) {
     let headers = row.headers.iter().enumerate().map(|(index, (name, value))| {
-        (name.as_bytes(), (!row.null_headers.contains(&index)).then_some(&value[..]))
+        (name.as_bytes(), row.null_headers.binary_search(&index).is_err().then_some(&value[..]))
     });
     let time = time_ms(append_time, row.record_timestamp_ms, row.timestamp_ms);
     let value = (!row.deleted).then_some(&row.value[..]);

@@ -282,7 +282,7 @@ fn view<'a>(read: &'a ReadRecord, details: &RecordDetails) -> RecordView<'a> {
             .map(|(at, (name, v))| HeaderView {
                 name,
                 value: value(v),
-                null_value: details.null_headers.contains(&at),
+                null_value: details.null_headers.binary_search(&at).is_ok(),
             })
             .collect(),
     }
