@@ -1,11 +1,14 @@
 //! The options of `quorate gateway` for Kafka's protocol.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Args, value_parser};
-use quorate_kit::consistency::{Consistency, parse_consistency};
+use quorate_kit::{
+    consistency::{Consistency, parse_consistency},
+    output::units,
+};
 
-use crate::brokers::Address;
+use crate::{brokers::Address, groups::SESSION_TIMEOUT_MS};
 
 /// Options for Kafka clients.
 #[derive(Clone, Debug, Args)]
@@ -26,6 +29,11 @@ pub struct KafkaArgs {
     #[arg(long, value_name = "LEVEL", requires = "kafka", help_heading = "Kafka")]
     #[arg(value_parser = parse_consistency)]
     pub(crate) mirror_consistency: Option<Consistency>,
+    /// Remove a member with group.protocol=consumer that has been silent for this long, such as 10s.
+    /// Classic members set session.timeout.ms themselves [default: 45s]
+    #[arg(long, value_name = "TIME", requires = "kafka", help_heading = "Kafka")]
+    #[arg(value_parser = parse_session_timeout)]
+    pub(crate) kafka_session_timeout: Option<Duration>,
     /// Use TLS, with this certificate (PEM); quorate cert client NAME --address HOST issues one
     #[arg(long, value_name = "FILE", requires_all = ["kafka", "kafka_key"], help_heading = "Kafka")]
     pub(crate) kafka_certificate: Option<PathBuf>,
@@ -39,6 +47,14 @@ pub struct KafkaArgs {
     /// Refuse the clients' certificates in this revocation list (PEM), like the nodes' setting tls.crl
     #[arg(long, value_name = "FILE", requires = "kafka_certificate", help_heading = "Kafka")]
     pub(crate) kafka_crl: Option<PathBuf>,
+}
+
+fn parse_session_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = units::parse_duration(text)?;
+    if i32::try_from(timeout.as_millis()).is_ok_and(|ms| SESSION_TIMEOUT_MS.contains(&ms)) {
+        return Ok(timeout);
+    }
+    Err("expected a time from 1s to 30m".to_owned())
 }
 
 /// clap parser. Kafka's users are used to `localhost:9092`.

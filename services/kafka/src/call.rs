@@ -12,7 +12,7 @@ use crate::{
     groups::Groups,
     produce::Producers,
     report::Reporter,
-    security::Callers,
+    security::{Callers, Rights},
     sites::Sites,
     topics::{Announced, Topics, Upgrades},
 };
@@ -54,6 +54,8 @@ pub(crate) struct Caller {
     pub principal: String,
     /// May do everything. So may everyone in a cluster that doesn't enforce permissions.
     pub administrator: bool,
+    /// At most a few seconds old.
+    pub rights: Rights,
 }
 
 /// One request.

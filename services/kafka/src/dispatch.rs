@@ -87,6 +87,8 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
         SyncGroup => groups::sync_group,
         Heartbeat => groups::heartbeat,
         LeaveGroup => groups::leave_group,
+        ConsumerGroupHeartbeat => groups::consumer_group_heartbeat,
+        ConsumerGroupDescribe => groups::consumer_group_describe,
         OffsetCommit => groups::offset_commit,
         OffsetFetch => groups::offset_fetch,
         OffsetDelete => groups::offset_delete,

@@ -89,7 +89,7 @@ pub fn run<'a>(
             upgrades: Default::default(),
             producers: Default::default(),
             fetcher: Default::default(),
-            groups: Default::default(),
+            groups: groups::Groups::new(args.kafka_session_timeout),
         });
         output.note(&match (require_token, who.name.as_str()) {
             (true, _) => "Kafka clients need a token or a certificate".to_owned(),

@@ -114,7 +114,13 @@ impl Watched {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let client = Client::builder().endpoints([address.as_str()]).build().unwrap();
-        let caller = Caller { id: OWNER, client, principal: String::new(), administrator: true };
+        let caller = Caller {
+            id: OWNER,
+            client,
+            principal: String::new(),
+            administrator: true,
+            rights: Default::default(),
+        };
         let partition = Partition {
             topic_id: uuid::Uuid::nil(),
             log: "t".into(),

@@ -16,6 +16,7 @@ use quorate_kit::shell;
 
 use super::{
     Answer, code,
+    consumers::PartitionId,
     coordinator::Coordinator,
     forks::Used,
     group::Identity,
@@ -58,6 +59,17 @@ pub(crate) async fn offset_commit(
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
+/// The existing partitions of a commit.
+#[derive(Default)]
+struct Scope<'a> {
+    /// Each with its number of partitions.
+    topics: BTreeMap<&'a str, i32>,
+    ids: Vec<PartitionId>,
+    used: Vec<Used<'a>>,
+    /// Their offsets are past the end of the leader epoch that they name.
+    diverged: Vec<Used<'a>>,
+}
+
 /// Returns an answer for each partition of the request.
 async fn commit_all<'a>(
     call: &Call,
@@ -73,23 +85,22 @@ async fn commit_all<'a>(
     let wanted: Vec<((&str, i32), &Wanted)> = wanted.into_iter().collect();
     let find = |index: usize| find(call, wanted[index].0.0, wanted[index].1);
     let found = partitions::each(0..wanted.len(), deadline, find).await;
-    let mut topics = BTreeMap::new();
-    let mut used = Vec::new();
-    let mut diverged = Vec::new();
+    let mut scope = Scope::default();
     for (&((topic, index), wanted), found) in wanted.iter().zip(&found) {
-        let Ok((Partition { epochs, .. }, count)) = found else { continue };
-        topics.insert(topic, *count);
+        let Ok((Partition { epochs, topic_id, .. }, count)) = found else { continue };
+        scope.topics.insert(topic, *count);
+        scope.ids.push((*topic_id, index));
         let partition = Used { topic, index, epoch: epochs.current() };
-        used.push(partition);
+        scope.used.push(partition);
         let offset = u64::try_from(wanted.committed_offset).unwrap_or(0);
         if epochs.has_diverged(wanted.committed_leader_epoch, offset) {
-            diverged.push(partition);
+            scope.diverged.push(partition);
         }
     }
 
     let _gate = coordinator.gate(&request.group_id).read().await;
     coordinator.confirm().await?;
-    admit(call, &coordinator, request, &topics, &used, &diverged)?;
+    admit(call, &coordinator, request, &scope)?;
     // The group lists a topic before it has a cursor there, so that its deletion finds the cursor.
     coordinator.stored().await?;
 
@@ -119,6 +130,10 @@ async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i
     if wanted.committed_metadata.as_ref().is_some_and(|text| text.len() > MAX_METADATA_BYTES) {
         return Err(Error::OffsetMetadataTooLarge);
     }
+    // A caller that may only view or append can look the topic up, but must not add it to a group.
+    if !user(call).may_read(topic) {
+        return Err(Error::TopicAuthorizationFailed);
+    }
     let (topics, index) = (&call.gateway.topics, wanted.partition_index);
     let partition = match topics.partition(call, topic, index).await {
         // A lost partition must not make the consumer give up its coordinator.
@@ -129,15 +144,13 @@ async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i
     Ok((partition, count.max(index.saturating_add(1))))
 }
 
-/// The commits to `diverged` are past the end of the leader epoch that they name.
 fn admit(
     call: &Call,
     coordinator: &Coordinator,
     request: &OffsetCommitRequest,
-    topics: &BTreeMap<&str, i32>,
-    used: &[Used<'_>],
-    diverged: &[Used<'_>],
+    scope: &Scope<'_>,
 ) -> Answer<()> {
+    let Scope { topics, ids, used, diverged } = scope;
     let who = Identity {
         member: &request.member_id,
         instance: request.group_instance_id.as_deref(),
@@ -146,16 +159,21 @@ fn admit(
     coordinator.with(|registry, time| {
         registry.change(&request.group_id, user(call), time, |group, capacity| {
             group.dismiss_if_forked(used, time.running);
-            group.may_commit(who, time.running)?;
+            group.check_commit(who, ids, time.running)?;
             // sarama keeps the epoch that it got with the committed offset, however far it reads.
             if diverged.iter().any(|used| group.epoch_of(*used) != Some(used.epoch)) {
-                return Err(Error::IllegalGeneration);
+                let is_classic = group.consumers.is_empty();
+                return Err(if is_classic {
+                    Error::IllegalGeneration
+                } else {
+                    Error::StaleMemberEpoch
+                });
             }
             if !topics.is_empty() {
                 group.use_topics(topics, capacity)?;
                 group.note_epochs(used);
                 group.note_use(time);
-                user(call).claim(group, false);
+                user(call).note_commit(group, who.generation >= 0);
             }
             Ok(())
         })

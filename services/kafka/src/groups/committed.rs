@@ -2,33 +2,47 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use kafka_protocol::{
     ResponseError as Error,
     messages::{
         OffsetFetchRequest, OffsetFetchResponse,
-        offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
+        offset_fetch_request::OffsetFetchRequestGroup,
+        offset_fetch_response::{
+            OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+            OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+        },
     },
 };
 use quorate_client::{Consistency, ErrorKind};
+use tokio::time::Instant;
 
 use super::{
     Answer, code,
-    deletion::subscribed_topics,
     forks::Used,
     names, partitions,
+    registry::Registry,
     tenure::{coordinator, user},
-    text, unrecorded,
+    text,
+    unrecorded::{self, Cursors},
 };
 use crate::{
     call::Call,
     topics::{self, Epochs, NO_EPOCH},
 };
 
-/// For the metadata of all partitions in one answer.
+/// For the metadata of all partitions of a group.
 const MAX_METADATA_BYTES: usize = 32 << 20;
+/// Groups beyond this size of an answer get an error, and the client asks for them again.
+const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// The memory of a partition in an answer, without its metadata.
+const PARTITION_BYTES: usize = 128;
+const BATCHES_SINCE: i16 = 8;
 
 /// What a partition has of a group.
 #[derive(Default)]
@@ -44,19 +58,95 @@ struct Committed {
 
 type Offsets = BTreeMap<String, Vec<(i32, Answer<Committed>)>>;
 
+/// The part of a request that is about one group.
+struct Query<'a> {
+    group: &'a str,
+    /// The id and the epoch of a member of KIP-848.
+    member: Option<(&'a str, i32)>,
+    /// `None`: all offsets of the group that the caller may see.
+    named: Option<Vec<(&'a str, i32)>>,
+}
+
+/// What the groups of a request share.
+struct Shared {
+    deadline: Instant,
+    /// A search for cursors that began after the request.
+    cursors: Option<Arc<Cursors>>,
+}
+
+/// Each partition once.
+fn distinct<'a>(topics: impl Iterator<Item = (&'a str, &'a Vec<i32>)>) -> Vec<(&'a str, i32)> {
+    let mut named = BTreeSet::new();
+    for (topic, indexes) in topics {
+        named.extend(indexes.iter().map(|index| (topic, *index)));
+    }
+    Vec::from_iter(named)
+}
+
 pub(crate) async fn offset_fetch(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let named = request.topics.as_ref().map(|topics| {
-        let mut named = BTreeSet::new();
-        for topic in topics {
-            named.extend(topic.partition_indexes.iter().map(|index| (topic.name.as_str(), *index)));
+    let mut shared = Shared { deadline: partitions::deadline(), cursors: None };
+    if call.version < BATCHES_SINCE {
+        return fetch_single(call, &request, &mut shared).await;
+    }
+    let mut groups = Vec::new();
+    let mut bytes = 0;
+    for group in &request.groups {
+        let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
+        let fetched = if bytes > MAX_ANSWER_BYTES || Instant::now() >= shared.deadline {
+            Err(Error::CoordinatorLoadInProgress)
+        } else {
+            fetch(call, &query_of(group), &mut shared).await
+        };
+        let answer = answer.with_error_code(code(&fetched));
+        let offsets = fetched.unwrap_or_default();
+        for (_, committed) in offsets.values().flatten() {
+            bytes += PARTITION_BYTES + committed.as_ref().map_or(0, |found| found.metadata.len());
         }
-        Vec::from_iter(named)
+        groups.push(answer.with_topics(batched_topics(offsets)));
+    }
+    OffsetFetchResponse::default().with_groups(groups)
+}
+
+fn query_of(group: &OffsetFetchRequestGroup) -> Query<'_> {
+    let named = group.topics.as_ref().map(|topics| {
+        distinct(topics.iter().map(|topic| (topic.name.as_str(), &topic.partition_indexes)))
     });
-    let fetched = fetch(call, &request.group_id, named.as_deref()).await;
+    let member = group.member_id.as_deref().filter(|_| group.member_epoch >= 0);
+    Query { group: &group.group_id, member: member.map(|id| (id, group.member_epoch)), named }
+}
+
+fn batched_topics(offsets: Offsets) -> Vec<OffsetFetchResponseTopics> {
+    let topics = offsets.into_iter().map(|(topic, partitions)| {
+        let partitions = partitions.into_iter().map(|(index, answer)| {
+            let partition = OffsetFetchResponsePartitions::default().with_error_code(code(&answer));
+            let Committed { offset, metadata, epoch, .. } = answer.unwrap_or_default();
+            partition
+                .with_partition_index(index)
+                .with_committed_offset(offset.unwrap_or(-1))
+                .with_committed_leader_epoch(epoch.unwrap_or(NO_EPOCH))
+                .with_metadata(Some(metadata.into()))
+        });
+        OffsetFetchResponseTopics::default()
+            .with_name(text(&topic).into())
+            .with_partitions(partitions.collect())
+    });
+    topics.collect()
+}
+
+async fn fetch_single(
+    call: &Call,
+    request: &OffsetFetchRequest,
+    shared: &mut Shared,
+) -> OffsetFetchResponse {
+    let named = request.topics.as_ref().map(|topics| {
+        distinct(topics.iter().map(|topic| (topic.name.as_str(), &topic.partition_indexes)))
+    });
+    let query = Query { group: &request.group_id, member: None, named };
+    let fetched = fetch(call, &query, shared).await;
     // Version 1 has no field for an error of the whole request, and later clients look only there.
     let error_code = if call.version >= 2 { code(&fetched) } else { 0 };
     let offsets = fetched.unwrap_or_else(|error| {
-        let named = named.unwrap_or_default();
+        let named = query.named.unwrap_or_default();
         by_topic(named.into_iter().map(|partition| (partition, Err(error))))
     });
     let topics = offsets.into_iter().map(|(topic, partitions)| {
@@ -86,21 +176,40 @@ fn by_topic<'a>(answers: impl Iterator<Item = ((&'a str, i32), Answer<Committed>
     topics.into_iter().map(|(topic, partitions)| (topic.to_owned(), partitions)).collect()
 }
 
-/// Without `named`, returns all offsets of the group that the caller may read.
-async fn fetch(call: &Call, name: &str, named: Option<&[(&str, i32)]>) -> Answer<Offsets> {
-    let deadline = partitions::deadline();
+/// The topics that the group has recorded, if the caller may ask. `None`: there is no such group.
+fn admit(
+    call: &Call,
+    registry: &Registry,
+    query: &Query<'_>,
+) -> Answer<Option<BTreeMap<String, i32>>> {
+    let Some(group) = registry.get(query.group) else { return Ok(None) };
+    // A consumer that assigns its own partitions asks before it has anything to do with the group.
+    let is_consumer = query.named.is_some() && user(call).may_enter(query.group, group);
+    if !is_consumer && !user(call).may_view(query.group, group) {
+        return Err(Error::GroupAuthorizationFailed);
+    }
+    if let Some((id, epoch)) = query.member.filter(|_| group.uses_consumer_protocol) {
+        group.consumers.may_fetch_offsets(id, epoch)?;
+    }
+    Ok(Some(group.topics.clone()))
+}
+
+async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Offsets> {
+    let name = query.group;
+    let named = query.named.as_deref();
     let coordinator = coordinator(call, name).await?;
     // A partition's new consumer must see the last commit of the previous one, even if that is still under way.
     drop(coordinator.gate(name).write().await);
     coordinator.confirm().await?;
-    let recorded = coordinator.with(|registry, _| {
-        Ok(registry.find(name, user(call))?.map(|group| group.topics.clone()))
-    })?;
+    let recorded = coordinator.with(|registry, _| admit(call, registry, query))?;
     let topics = match (named, recorded) {
         (Some(_), _) => BTreeMap::new(),
         (None, Some(recorded)) => unrecorded::recent(call).await?.topics_of(name, recorded),
         (None, None) => {
-            let cursors = unrecorded::search(call).await?;
+            let cursors = match &shared.cursors {
+                Some(cursors) => cursors,
+                None => &*shared.cursors.insert(unrecorded::search(call).await?),
+            };
             if cursors.is_partial {
                 return Err(Error::NotCoordinator);
             }
@@ -110,12 +219,14 @@ async fn fetch(call: &Call, name: &str, named: Option<&[(&str, i32)]>) -> Answer
     let wanted = named.map_or_else(|| partitions::all_of(&topics), <[_]>::to_vec);
     let (cursor, bytes) = (names::cursor_name(name), AtomicUsize::new(0));
     let read = |index: usize| read(call, wanted[index], &cursor, &bytes);
-    let answers = partitions::each(0..wanted.len(), deadline, read).await;
+    let answers = partitions::each(0..wanted.len(), shared.deadline, read).await;
 
     let mut existing = Vec::new();
     let mut with_offsets = BTreeSet::new();
     for (&(topic, index), answer) in wanted.iter().zip(&answers) {
         match answer {
+            // A monitor changes nothing.
+            Ok(_) if !user(call).may_read(topic) => {}
             Ok(found) => {
                 existing.extend(found.current_epoch.map(|epoch| Used { topic, index, epoch }));
                 with_offsets.extend(found.offset.map(|_| topic));
@@ -128,14 +239,17 @@ async fn fetch(call: &Call, name: &str, named: Option<&[(&str, i32)]>) -> Answer
     coordinator.with(|registry, time| {
         // Only consumers name their partitions, and continue from the answer.
         let resumed: &[Used<'_>] = if named.is_some() { &existing } else { &[] };
-        if registry.find(name, user(call))?.is_none() && resumed.iter().all(|used| used.epoch == 0)
-        {
+        let concerns_group = match registry.get(name) {
+            Some(group) => !existing.is_empty() && user(call).may_enter(name, group),
+            None => resumed.iter().any(|used| used.epoch != 0),
+        };
+        if !concerns_group {
             return Ok(());
         }
         registry.change(name, user(call), time, |group, capacity| {
-            let subscribed = subscribed_topics(group).unwrap_or_default();
+            let subscribed = group.subscribed_topics().unwrap_or_default();
             let own = existing.iter().filter(|used| {
-                with_offsets.contains(used.topic) || subscribed.contains(used.topic.as_bytes())
+                with_offsets.contains(used.topic) || subscribed.contains(used.topic)
             });
             let topics = own.map(|used| (used.topic, used.index.saturating_add(1))).collect();
             group.dismiss_if_forked(resumed, time.running);

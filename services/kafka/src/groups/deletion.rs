@@ -1,12 +1,7 @@
 //! DeleteGroups, OffsetDelete, and the expiry of groups that nobody uses.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
-    time::Duration,
-};
+use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
-use bytes::Bytes;
 use kafka_protocol::{
     ResponseError as Error,
     messages::{
@@ -21,9 +16,8 @@ use tokio::time::{Instant, sleep};
 use super::{
     Answer, code,
     coordinator::Coordinator,
-    group::{Group, Phase},
+    group::Group,
     names, partitions,
-    registry::User,
     tenure::{coordinator, user},
     unrecorded::{self, Cursors},
 };
@@ -34,7 +28,6 @@ use crate::{
 
 /// Also the time that consumers have to come back after a long outage or a restore.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
-const GATEWAY: User<'static> = User { principal: "", administrator: true };
 
 pub(crate) async fn delete_groups(
     call: &Call,
@@ -65,7 +58,11 @@ async fn delete_group(call: &Call, name: &str, cursors: &Cursors, deadline: Inst
         let Some(group) = registry.find(name, user(call))? else {
             return cursors.has(name).then(BTreeMap::new).ok_or(Error::GroupIdNotFound);
         };
-        (group.phase == Phase::Empty).then(|| group.topics.clone()).ok_or(Error::NonEmptyGroup)
+        // An empty group admits strangers, but they may not delete it.
+        if !user(call).may_use(name, group) {
+            return Err(Error::GroupAuthorizationFailed);
+        }
+        group.is_empty().then(|| group.topics.clone()).ok_or(Error::NonEmptyGroup)
     })?;
     let topics = cursors.topics_of(name, topics);
     match delete_cursors(&call.caller.client, name, &topics, deadline).await {
@@ -79,7 +76,7 @@ async fn delete_group(call: &Call, name: &str, cursors: &Cursors, deadline: Inst
 /// group's gate, so a member that has joined in the meantime has neither read nor committed an offset, and can stay.
 async fn forget(coordinator: &Coordinator, name: &str) -> Answer<()> {
     coordinator.with(|registry, _| {
-        if registry.find(name, GATEWAY)?.is_some_and(|group| group.phase == Phase::Empty) {
+        if registry.get(name).is_some_and(Group::is_empty) {
             registry.delete(name);
         }
         Ok(())
@@ -132,7 +129,7 @@ async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Ve
     coordinator.confirm().await?;
     let subscribed = coordinator.with(|registry, _| {
         let group = registry.find(name, user(call))?;
-        group.map(|group| subscribed_topics(group).ok_or(Error::NonEmptyGroup)).transpose()
+        group.map(|group| group.subscribed_topics().ok_or(Error::NonEmptyGroup)).transpose()
     })?;
     if subscribed.is_none() && !unrecorded::search(call).await?.has(name) {
         return Err(Error::GroupIdNotFound);
@@ -146,23 +143,12 @@ async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Ve
     let delete = |index: usize| async move {
         let (topic, partition) = all[index];
         call.gateway.topics.partition(call, topic, partition).await.map_err(partitions::error)?;
-        if subscribed.contains(topic.as_bytes()) {
+        if subscribed.contains(topic) {
             return Err(Error::GroupSubscribedToTopic);
         }
         delete_cursor(&call.caller.client, (topic, partition), cursor).await
     };
     Ok(partitions::each(0..all.len(), deadline, delete).await)
-}
-
-/// `None`: a member is no consumer, so any offset may be in use.
-pub fn subscribed_topics(group: &Group) -> Option<BTreeSet<Bytes>> {
-    let mut topics = BTreeSet::new();
-    for member in group.members.values() {
-        for protocol in member.profile.names() {
-            topics.extend(member.profile.subscription(&group.protocol_type, protocol)?);
-        }
-    }
-    Some(topics)
 }
 
 pub async fn keep_expiring(gateway: &Gateway, coordinator: &Coordinator) -> Infallible {
@@ -187,17 +173,20 @@ async fn expire(gateway: &Gateway, coordinator: &Coordinator, name: &str) -> Ans
     let _gate = coordinator.gate(name).write().await;
     coordinator.confirm().await?;
     let abandoned = coordinator.with(|registry, time| {
-        let group = registry.find(name, GATEWAY)?.filter(|group| group.is_abandoned(time));
-        Ok(group.map(|group| (group.owner.clone(), group.topics.clone())))
+        let group = registry.get(name).filter(|group| group.is_abandoned(time));
+        Ok(group.map(|group| {
+            let users: Vec<String> = group.owner.iter().chain(&group.committer).cloned().collect();
+            (users, group.topics.clone())
+        }))
     })?;
-    let Some((owner, topics)) = abandoned else { return Ok(()) };
+    let Some((users, topics)) = abandoned else { return Ok(()) };
     let deadline = partitions::deadline();
     let mut deleted = expire_cursors(&gateway.own, name, &topics, deadline).await;
-    if deleted == Err(Error::TopicAuthorizationFailed)
-        && let Some(owner) = owner.filter(|owner| !owner.is_empty())
-    {
-        let client = gateway.callers.acting_for(&owner).map_err(partitions::error)?;
-        deleted = expire_cursors(&client, name, &topics, deadline).await;
+    for principal in users.iter().filter(|principal| !principal.is_empty()) {
+        if deleted == Err(Error::TopicAuthorizationFailed) {
+            let client = gateway.callers.acting_for(principal).map_err(partitions::error)?;
+            deleted = expire_cursors(&client, name, &topics, deadline).await;
+        }
     }
     match deleted {
         Err(Error::TopicAuthorizationFailed | Error::PolicyViolation) => gateway.report(&format!(
@@ -206,10 +195,8 @@ async fn expire(gateway: &Gateway, coordinator: &Coordinator, name: &str) -> Ans
         )),
         Err(Error::NonEmptyGroup) => {
             return coordinator.with(|registry, time| {
-                registry.change(name, GATEWAY, time, |group, _| {
-                    group.note_use(time);
-                    Ok(())
-                })
+                registry.note_use(name, time);
+                Ok(())
             });
         }
         deleted => deleted?,

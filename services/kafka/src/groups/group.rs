@@ -1,6 +1,9 @@
 //! One group and its members. Time is an argument, and answers that have to wait go into one-shot channels.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Error;
@@ -8,9 +11,12 @@ use tokio::sync::oneshot;
 
 use super::{
     Answer,
+    consumers::{self, Consumers, PartitionId},
     stored::{Profile, StoredGroup, StoredMember, TopicEpochs},
 };
 
+/// The protocol type of consumers, as opposed to Connect's workers, for example.
+pub const CONSUMER: &str = "consumer";
 /// Estimates of the memory around the strings of a group, and of a member or another entry of a group.
 const GROUP_BYTES: usize = 1024;
 pub const ENTRY_BYTES: usize = 256;
@@ -21,7 +27,7 @@ fn topic_bytes(topic: &str, partitions: i32) -> usize {
     ENTRY_BYTES + topic.len() + PARTITION_BYTES * partitions.unsigned_abs() as usize
 }
 
-/// Times count from an arbitrary start.
+/// The state of the classic members. Times count from an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
@@ -47,6 +53,8 @@ pub struct Joined {
     pub member: String,
     /// Only for the leader: each member's id, instance id and metadata.
     pub members: Vec<(String, Option<String>, Bytes)>,
+    /// The leader has restarted, and the generation has its assignments already.
+    pub skip_assignment: bool,
 }
 
 #[derive(Debug)]
@@ -100,8 +108,14 @@ pub fn reply<T>(request: &mut Option<oneshot::Sender<T>>, answer: T) {
 
 #[derive(Default)]
 pub struct Group {
-    /// The principal that the group belongs to.
+    /// A principal that may use the group, whatever its rules are.
     pub owner: Option<String>,
+    /// It has an owner, and admits no strangers.
+    pub is_reserved: bool,
+    /// Its members came as strangers, and have not committed yet.
+    pub has_guests: bool,
+    /// A principal that has committed recently, and so can delete the offsets when they expire.
+    pub committer: Option<String>,
     /// When it last changed or committed, since the Unix epoch.
     pub used_ms: u64,
     /// The topics in which it may have offsets, each with its number of partitions.
@@ -118,20 +132,38 @@ pub struct Group {
     pub instances: BTreeMap<String, String>,
     /// Ids that were handed out with `MEMBER_ID_REQUIRED`, and when they expire.
     pub pending: BTreeMap<String, Duration>,
+    /// The members of KIP-848. A group never has these and classic ones at once.
+    pub consumers: Consumers,
+    /// Its present or last members are `consumers`.
+    pub uses_consumer_protocol: bool,
     /// Something changed that a successor has to know. The registry resets it.
     pub changed: bool,
 }
 
 impl Group {
     /// Continues a stored group. All sessions begin again, and so does a rebalance that was under way.
-    pub fn restore(stored: StoredGroup, now: Duration) -> Self {
+    pub fn restore(mut stored: StoredGroup, now: Duration) -> Self {
+        let consumers = Consumers::restore(&stored.members, now).unwrap_or_default();
+        if !consumers.is_empty() {
+            stored.members.clear();
+        }
+        if stored.protocol_type == consumers::PROTOCOL_TYPE && stored.members.is_empty() {
+            stored.uses_consumer_protocol = true;
+            stored.protocol_type = CONSUMER.to_owned();
+            stored.protocol.clear();
+        }
         let mut group = Self {
             phase: match (stored.members.is_empty(), stored.stable) {
                 (true, _) => Phase::Empty,
                 (false, true) => Phase::Stable,
                 (false, false) => Phase::Joining { since: now, not_before: now },
             },
+            is_reserved: stored.owner.is_some() && !stored.is_owner_provisional,
             owner: stored.owner,
+            has_guests: stored.has_guests,
+            committer: stored.committer,
+            consumers,
+            uses_consumer_protocol: stored.uses_consumer_protocol,
             used_ms: stored.used_ms,
             topics: stored.topics,
             epochs: stored.epochs,
@@ -155,8 +187,12 @@ impl Group {
             profile: member.profile.clone(),
             assignment: member.assignment.clone(),
         });
-        StoredGroup {
+        let mut stored = StoredGroup {
             owner: self.owner.clone(),
+            is_owner_provisional: self.owner.is_some() && !self.is_reserved,
+            has_guests: self.has_guests,
+            committer: self.committer.clone(),
+            uses_consumer_protocol: self.uses_consumer_protocol,
             used_ms: self.used_ms,
             topics: self.topics.clone(),
             epochs: self.epochs.clone(),
@@ -166,7 +202,15 @@ impl Group {
             leader: self.leader.clone(),
             stable: self.phase == Phase::Stable,
             members: members.collect(),
+        };
+        if let Some(all) = self.consumers.store() {
+            assert!(self.members.is_empty(), "a group has members of only one protocol");
+            consumers::PROTOCOL_TYPE.clone_into(&mut stored.protocol_type);
+            consumers::PROTOCOL_TYPE.clone_into(&mut stored.protocol);
+            stored.stable = true;
+            stored.members = vec![all];
         }
+        stored
     }
 
     /// An estimate of its memory.
@@ -174,7 +218,23 @@ impl Group {
         let members = self.members.iter().map(|(id, m)| m.profile.bytes(id) + m.assignment.len());
         let pending = self.pending.keys().map(|id| ENTRY_BYTES + id.len());
         let topics = self.topics.iter().map(|(topic, count)| topic_bytes(topic, *count));
-        GROUP_BYTES + members.chain(pending).chain(topics).sum::<usize>()
+        GROUP_BYTES + self.consumers.bytes() + members.chain(pending).chain(topics).sum::<usize>()
+    }
+
+    /// Whether it has no members, of either protocol.
+    pub fn is_empty(&self) -> bool {
+        self.phase == Phase::Empty && self.consumers.is_empty()
+    }
+
+    /// `None`: a member is no consumer, so any offset may be in use.
+    pub fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
+        let mut topics = self.consumers.subscribed_topics();
+        for member in self.members.values() {
+            for protocol in member.profile.names() {
+                topics.extend(member.profile.subscription(&self.protocol_type, protocol)?);
+            }
+        }
+        Some(topics)
     }
 
     /// Whether it has no state worth keeping, like a group that doesn't exist.
@@ -231,9 +291,22 @@ impl Group {
         }
     }
 
-    /// Members keep their partitions until they join again, so they may commit while the others are joining.
+    /// Checks the sender of a commit to these partitions, in either protocol.
+    pub fn check_commit(
+        &mut self,
+        who: Identity<'_>,
+        partitions: &[PartitionId],
+        now: Duration,
+    ) -> Answer<()> {
+        if self.consumers.is_empty() {
+            return self.may_commit(who, now);
+        }
+        self.consumers.may_commit(who.member, who.generation, partitions)
+    }
+
+    /// Classic members keep their partitions until they join again, so they may commit while the others are joining.
     pub fn may_commit(&mut self, who: Identity<'_>, now: Duration) -> Answer<()> {
-        if who.generation < 0 && self.phase == Phase::Empty {
+        if who.generation < 0 && self.is_empty() {
             return Ok(());
         }
         self.hear(who, now)?;

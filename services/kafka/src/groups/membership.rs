@@ -1,4 +1,4 @@
-//! FindCoordinator, JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: the classic protocol.
 
 use std::ops::RangeInclusive;
 
@@ -6,10 +6,9 @@ use bytes::Bytes;
 use kafka_protocol::{
     ResponseError as Error,
     messages::{
-        FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse,
-        JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-        SyncGroupRequest, SyncGroupResponse, join_group_response::JoinGroupResponseMember,
-        leave_group_response::MemberResponse,
+        HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
+        LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
+        join_group_response::JoinGroupResponseMember, leave_group_response::MemberResponse,
     },
 };
 use tokio::sync::oneshot;
@@ -18,45 +17,21 @@ use uuid::Uuid;
 use super::{
     Answer, code,
     coordinator::Coordinator,
-    group::{Identity, Joined, Synced},
+    group::{Group, Identity, Joined, Synced},
     names,
     rebalance::Join,
     stored::{Profile, Protocol},
     tenure::{coordinator, user},
-    text, unrecorded,
+    unrecorded,
 };
-use crate::{brokers, call::Call, refusal::Refusal};
+use crate::call::Call;
 
 /// The maximum is Kafka's default.
-const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1000..=1_800_000;
+pub(crate) const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1000..=1_800_000;
 /// A join compares the protocols of all members.
 const MAX_PROTOCOLS: usize = 16;
 /// For the names of protocols and instances. Kafka's clients allow instance ids of 249 characters.
-const MAX_LABEL_BYTES: usize = 255;
-
-pub(crate) async fn find_coordinator(
-    call: &Call,
-    request: FindCoordinatorRequest,
-) -> FindCoordinatorResponse {
-    let (answer, brokers) = (FindCoordinatorResponse::default(), &call.gateway.brokers);
-    let refusal = match request.key_type {
-        0 if brokers.may_coordinate() => {
-            let live = brokers.live();
-            let log = names::log_name(names::hash(&request.key) % names::LOGS);
-            let owner = brokers::owner(&live, &log);
-            let answer = answer.with_error_message(None).with_node_id(owner.id.into());
-            return answer.with_host(text(&owner.host)).with_port(owner.port.into());
-        }
-        0 => Refusal::new(Error::CoordinatorNotAvailable, "the gateway can't reach a quorum"),
-        1 => Refusal::new(
-            Error::TransactionalIdAuthorizationFailed,
-            "transactions are not supported",
-        ),
-        _ => Refusal::new(Error::InvalidRequest, "only consumer groups have coordinators"),
-    };
-    let answer = answer.with_error_code(refusal.code()).with_error_message(refusal.text());
-    answer.with_node_id((-1).into()).with_port(-1)
-}
+pub const MAX_LABEL_BYTES: usize = 255;
 
 /// Waits for the group's answer, and until a successor would continue from it.
 async fn durably<T>(coordinator: &Coordinator, answer: oneshot::Receiver<Answer<T>>) -> Answer<T> {
@@ -87,11 +62,12 @@ pub(crate) async fn join_group(call: &Call, request: JoinGroupRequest) -> JoinGr
         .with_protocol_type(Some(request.protocol_type))
         .with_protocol_name(Some(joined.protocol.into()))
         .with_leader(joined.leader.into())
+        .with_skip_assignment(joined.skip_assignment)
         .with_member_id(joined.member.into())
         .with_members(members.collect())
 }
 
-fn shortened(label: &str) -> &str {
+pub fn shortened(label: &str) -> &str {
     let end = (0..=MAX_LABEL_BYTES).rev().find(|end| label.is_char_boundary(*end));
     &label[..end.unwrap_or(0)]
 }
@@ -116,6 +92,7 @@ async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answ
         member: request.member_id.to_string(),
         fresh_id,
         id_first: call.version >= 4,
+        can_skip_assignment: call.version >= 9,
         protocol_type: request.protocol_type.to_string(),
         profile: Profile {
             instance: request.group_instance_id.as_deref().map(str::to_owned),
@@ -128,20 +105,41 @@ async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answ
                 .try_into()
                 .unwrap_or(session_timeout_ms),
             protocols: protocols.collect(),
+            principal: call.caller.principal.clone(),
         },
     };
+    let name = request.group_id.as_str();
     let profile = &join.profile;
-    let subscribed =
-        profile.names().find_map(|name| profile.subscription(&join.protocol_type, name));
-    unrecorded::check_can_commit(call, &request.group_id, subscribed.unwrap_or_default()).await?;
+    let subscriptions = profile.names().map(|of| profile.subscription(&join.protocol_type, of));
+    let subscribed = subscriptions.flatten().reduce(|all, more| &all | &more);
+    if let Some(topics) = &subscribed {
+        unrecorded::check_can_commit(call, name, topics).await?;
+    }
+    let mut has_consumers = false;
     let answer = coordinator.with(|registry, time| {
-        registry.change(&request.group_id, user(call), time, |group, capacity| {
-            let answer = group.join(join, capacity, time.running)?;
-            user(call).claim(group, true);
-            Ok(answer)
+        registry.change(name, user(call), time, |group, capacity| {
+            let join = |group: &mut Group| {
+                has_consumers = !group.consumers.is_empty();
+                group.join(join, capacity, time.running)
+            };
+            user(call).join(name, group, subscribed.as_ref(), time.running, join)
         })
-    })?;
-    durably(&coordinator, answer).await
+    });
+    // The answer has no field for a message.
+    if has_consumers {
+        call.gateway.report(&format!(
+            "refused a classic member of the group {name:?}: it has members that use \
+             group.protocol=consumer, and only an empty group changes its protocol"
+        ));
+    } else if matches!(answer, Err(Error::GroupAuthorizationFailed)) {
+        call.gateway.report(&format!(
+            "refused {} as a member of the group {name:?}: it may not read all topics that it or \
+             the group uses. Allow it to read those, or the group's name, {}",
+            call.caller.principal,
+            names::cursor_name(name)
+        ));
+    }
+    durably(&coordinator, answer?).await
 }
 
 pub(crate) async fn sync_group(call: &Call, request: SyncGroupRequest) -> SyncGroupResponse {

@@ -5,12 +5,14 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `group`, `rebalance` | one group: its members, and the way to its next generation. Pure |
-//! | `registry` | the groups of one log: their owners, their memory, and which ones must be stored. Pure |
+//! | `group`, `rebalance` | one group: its classic members, and the way to its next generation. Pure |
+//! | `consumers` | its members of KIP-848, and their partitions. Pure |
+//! | `access` | who may use and see a group. Pure |
+//! | `registry` | the groups of one log: their memory, and which ones must be stored. Pure |
 //! | `stored`, `names` | a group's records; the names of logs and cursors |
 //! | `journal` | fencing, reading, appending to and trimming a log of groups |
 //! | `coordinator`, `tenure` | serving one log; taking it over and giving it up |
-//! | `membership`, `commit`, `committed`, `listing`, `deletion` | the requests |
+//! | `discovery`, `membership`, `heartbeats`, `commit`, `committed`, `listing`, `description`, `deletion` | the requests |
 //! | `forks` | ending memberships from before a promotion or a restore. Pure |
 //! | `handover` | taking the groups along to another site |
 //! | `unrecorded` | groups of which this site has only the offsets |
@@ -19,13 +21,18 @@
 //! Every temporary failure is answered with `NOT_COORDINATOR`, because it is the only error that all clients retry in
 //! all of these requests.
 
+mod access;
 mod commit;
 mod committed;
+mod consumers;
 mod coordinator;
 mod deletion;
+mod description;
+mod discovery;
 mod forks;
 mod group;
 mod handover;
+mod heartbeats;
 mod journal;
 mod listing;
 mod membership;
@@ -45,13 +52,39 @@ pub(crate) use self::{
     commit::offset_commit,
     committed::offset_fetch,
     deletion::{delete_groups, offset_delete},
-    listing::{describe_groups, list_groups},
-    membership::{find_coordinator, heartbeat, join_group, leave_group, sync_group},
+    description::{consumer_group_describe, describe_groups},
+    discovery::find_coordinator,
+    heartbeats::consumer_group_heartbeat,
+    listing::list_groups,
+    membership::{SESSION_TIMEOUT_MS, heartbeat, join_group, leave_group, sync_group},
     tenure::{Groups, run},
 };
 
-/// Answers about groups have an error code, but no message.
+use crate::refusal::Refusal;
+
+/// Most answers about groups have an error code, but no message.
 type Answer<T> = Result<T, ResponseError>;
+
+/// For the answers that have a message.
+impl From<ResponseError> for Refusal {
+    fn from(error: ResponseError) -> Self {
+        let message = match error {
+            ResponseError::NotCoordinator => {
+                "this gateway doesn't coordinate the group at the moment"
+            }
+            ResponseError::GroupAuthorizationFailed => {
+                "the group is in use for topics that this principal may not read; use another \
+                 group.id, or allow the principal to read kafka:GROUP"
+            }
+            ResponseError::PolicyViolation => {
+                "the group's offsets are copied from the site that writes, so it can't commit \
+                 here; use another group.id at this site"
+            }
+            other => return Self::new(other, other.to_string()),
+        };
+        Self::new(error, message)
+    }
+}
 
 fn code<T>(answer: &Answer<T>) -> i16 {
     answer.as_ref().err().map_or(0, ResponseError::code)

@@ -28,6 +28,8 @@ pub struct Join {
     pub fresh_id: String,
     /// The client understands `MEMBER_ID_REQUIRED`.
     pub id_first: bool,
+    /// As a leader, it can be told not to assign.
+    pub can_skip_assignment: bool,
     pub protocol_type: String,
     pub profile: Profile,
 }
@@ -40,7 +42,17 @@ impl Group {
         capacity: usize,
         now: Duration,
     ) -> Answer<oneshot::Receiver<Answer<Joined>>> {
-        let Join { member: given, fresh_id, id_first, protocol_type, mut profile } = join;
+        let Join {
+            member: given,
+            fresh_id,
+            id_first,
+            can_skip_assignment,
+            protocol_type,
+            mut profile,
+        } = join;
+        if !self.consumers.is_empty() {
+            return Err(Error::InconsistentGroupProtocol);
+        }
         let former = self.former_id(&given, profile.instance.as_deref())?;
         let before = former.as_ref().and_then(|id| self.members.get(id));
         if let Some(before) = before {
@@ -60,6 +72,7 @@ impl Group {
         self.pending.remove(&id);
         if self.members.is_empty() {
             self.epochs.clear();
+            self.uses_consumer_protocol = false;
         }
 
         let restarted = given.is_empty() && former.is_some();
@@ -82,8 +95,11 @@ impl Group {
         let (sender, receiver) = oneshot::channel();
         if continues {
             self.insert(id.clone(), member);
-            // A restarted leader must not find its own id there, or it would assign, and nobody would get the result.
-            reply(&mut Some(sender), Ok(self.joined(&id, &known_leader)));
+            // A restarted leader must not assign, because nobody would get the result. An older client is kept from
+            // that by not finding its own id as the leader's.
+            let skip_assignment = restarted && can_skip_assignment && id == self.leader;
+            let leader = if skip_assignment { &id } else { &known_leader };
+            reply(&mut Some(sender), Ok(Joined { skip_assignment, ..self.joined(&id, leader) }));
         } else {
             self.insert(id, Member { joining: Some(sender), ..member });
             self.begin_rebalance(now);
@@ -150,6 +166,7 @@ impl Group {
             protocol: self.protocol.clone(),
             leader: leader.to_owned(),
             member: id.to_owned(),
+            skip_assignment: false,
             members: if id == leader {
                 self.members.iter().map(describe).collect()
             } else {
@@ -204,6 +221,9 @@ impl Group {
 
     /// Removes members, given by member id and instance id. An instance id alone is enough.
     pub fn leave(&mut self, leaving: &[(&str, Option<&str>)], now: Duration) -> Vec<Answer<()>> {
+        if !self.consumers.is_empty() {
+            return self.evict_consumers(leaving);
+        }
         let before = self.members.len();
         let leave =
             |&(given, instance): &(&str, Option<&str>)| match self.former_id(given, instance)? {
@@ -222,6 +242,7 @@ impl Group {
 
     /// Lets sessions, delays and rebalances time out.
     pub fn tick(&mut self, now: Duration) {
+        self.expire_consumers(now);
         self.pending.retain(|_, until| now < *until);
         let unassigned =
             matches!(self.phase, Phase::Syncing { since } if self.is_overdue(since, now));
@@ -233,6 +254,7 @@ impl Group {
 
     /// Removes all members. They join again, and continue at the committed offsets.
     pub fn dismiss_members(&mut self, now: Duration) {
+        self.remove_consumers(|_, _| true);
         if self.evict(|_| true) {
             self.begin_rebalance(now);
             self.advance(now);

@@ -1,4 +1,4 @@
-//! The groups of one log: who may use them, how much memory they take, and which ones have to be stored.
+//! The groups of one log: how much memory they take, and which ones have to be stored.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,11 +7,7 @@ use std::{
 
 use kafka_protocol::ResponseError as Error;
 
-use super::{
-    Answer,
-    group::{Group, Phase},
-    stored::StoredGroup,
-};
+use super::{Answer, access::User, group::Group, stored::StoredGroup};
 
 pub const MAX_GROUP_BYTES: usize = 8 << 20;
 /// For all groups of a log.
@@ -31,29 +27,6 @@ pub struct Time {
     pub unix_ms: u64,
 }
 
-/// Who uses a group.
-#[derive(Clone, Copy, Debug)]
-pub struct User<'a> {
-    /// Empty: anonymous.
-    pub principal: &'a str,
-    pub administrator: bool,
-}
-
-impl User<'_> {
-    pub fn may_use(self, group: &Group) -> bool {
-        self.administrator || group.owner.as_ref().is_none_or(|owner| owner == self.principal)
-    }
-
-    /// Takes a group that has no owner. Two cases would lock out the application, and are left out: an administrator
-    /// who only sets offsets, and anonymous use before permissions are enforced.
-    pub fn claim(self, group: &mut Group, joins: bool) {
-        if group.owner.is_none() && (!self.administrator || (joins && !self.principal.is_empty())) {
-            group.owner = Some(self.principal.to_owned());
-            group.changed = true;
-        }
-    }
-}
-
 impl Group {
     /// Records a commit. Some programs never join, so only their commits keep their groups alive.
     pub fn note_use(&mut self, time: Time) {
@@ -62,7 +35,7 @@ impl Group {
 
     pub fn is_abandoned(&self, time: Time) -> bool {
         let unused_ms = time.unix_ms.saturating_sub(self.used_ms);
-        self.phase == Phase::Empty && unused_ms > RETENTION_MS + USE_PRECISION_MS
+        self.is_empty() && unused_ms > RETENTION_MS + USE_PRECISION_MS
     }
 }
 
@@ -98,10 +71,24 @@ impl Registry {
         self.groups.iter().map(|(name, (group, _))| (name, group))
     }
 
+    /// For the gateway itself.
+    pub fn get(&self, name: &str) -> Option<&Group> {
+        self.groups.get(name).map(|(group, _)| group)
+    }
+
+    pub fn view(&self, name: &str, user: User<'_>) -> Answer<Option<&Group>> {
+        match self.get(name) {
+            Some(group) if !user.may_view(name, group) => Err(Error::GroupAuthorizationFailed),
+            found => Ok(found),
+        }
+    }
+
     /// For everything that neither has to be stored nor changes the group's size.
     pub fn find(&mut self, name: &str, user: User<'_>) -> Answer<Option<&mut Group>> {
         match self.groups.get_mut(name) {
-            Some((group, _)) if !user.may_use(group) => Err(Error::GroupAuthorizationFailed),
+            Some((group, _)) if !user.may_enter(name, group) => {
+                Err(Error::GroupAuthorizationFailed)
+            }
             found => Ok(found.map(|(group, _)| group)),
         }
     }
@@ -124,6 +111,14 @@ impl Registry {
         let answer = change(group, limit.saturating_sub(own));
         self.settle(name, time);
         answer
+    }
+
+    /// Keeps a group from expiring.
+    pub fn note_use(&mut self, name: &str, time: Time) {
+        if let Some((group, _)) = self.groups.get_mut(name) {
+            group.note_use(time);
+            self.settle(name, time);
+        }
     }
 
     pub fn delete(&mut self, name: &str) {

@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use prost::{DecodeError, Message};
 use quorate_client::{MAX_RECORD_BYTES, Record};
 
-use super::group::ENTRY_BYTES;
+use super::group::{CONSUMER, ENTRY_BYTES};
 
 /// Leaves space for the key.
 const PIECE_BYTES: usize = MAX_RECORD_BYTES / 2;
@@ -38,6 +38,15 @@ pub struct StoredGroup {
     pub members: Vec<StoredMember>,
     #[prost(btree_map = "string, message", tag = "10")]
     pub epochs: BTreeMap<String, TopicEpochs>,
+    #[prost(bool, tag = "11")]
+    pub uses_consumer_protocol: bool,
+    /// The group is not reserved for its owner. Gateways of 0.8.0 never set this.
+    #[prost(bool, tag = "12")]
+    pub is_owner_provisional: bool,
+    #[prost(bool, tag = "13")]
+    pub has_guests: bool,
+    #[prost(string, optional, tag = "14")]
+    pub committer: Option<String>,
 }
 
 /// The leader epoch in which a group last used each partition of a topic.
@@ -73,6 +82,8 @@ pub struct Profile {
     /// Its favourite comes first.
     #[prost(message, repeated, tag = "6")]
     pub protocols: Vec<Protocol>,
+    #[prost(string, tag = "7")]
+    pub principal: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -107,13 +118,14 @@ impl Profile {
 
     /// The topics of a consumer. In every version, its metadata begins with the version and these names. `None`: the
     /// metadata is something else.
-    pub fn subscription(&self, protocol_type: &str, protocol: &str) -> Option<BTreeSet<Bytes>> {
-        let mut rest = self.metadata(protocol).filter(|_| protocol_type == "consumer")?.clone();
+    pub fn subscription(&self, protocol_type: &str, protocol: &str) -> Option<BTreeSet<String>> {
+        let mut rest = self.metadata(protocol).filter(|_| protocol_type == CONSUMER)?.clone();
         rest.try_get_i16().ok()?;
         let count = rest.try_get_u32().ok()?;
         let topic = |_| {
             let length = usize::from(rest.try_get_u16().ok()?);
-            (length <= rest.len()).then(|| rest.split_to(length))
+            let name = (length <= rest.len()).then(|| rest.split_to(length))?;
+            String::from_utf8(name.into()).ok()
         };
         (0..count).map(topic).collect()
     }

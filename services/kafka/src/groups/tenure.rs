@@ -12,10 +12,10 @@ use tokio::{
 
 use super::{
     Answer,
+    access::User,
     coordinator::Coordinator,
     deletion, handover,
     names::{self, LOGS},
-    registry::User,
     unrecorded::Searches,
 };
 use crate::{
@@ -23,6 +23,8 @@ use crate::{
     call::{Call, Gateway},
 };
 
+/// Kafka's default for `group.consumer.session.timeout.ms`.
+const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 const TICK: Duration = Duration::from_millis(200);
 /// How soon a coordinator that only gets heartbeats notices that it was fenced.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(2);
@@ -48,13 +50,22 @@ struct Slot {
     arrivals: Mutex<()>,
 }
 
-#[derive(Default)]
 pub(crate) struct Groups {
     slots: [Slot; LOGS],
     pub(super) searches: Searches,
+    /// For members of KIP-848. Classic members choose their own.
+    pub(super) session_timeout: Duration,
 }
 
 impl Groups {
+    pub fn new(session_timeout: Option<Duration>) -> Self {
+        Self {
+            slots: Default::default(),
+            searches: Searches::default(),
+            session_timeout: session_timeout.unwrap_or(DEFAULT_SESSION_TIMEOUT),
+        }
+    }
+
     /// Closes all coordinators after [`run`] was dropped. Requests wait for the next ones.
     pub fn unload(&self) {
         for slot in &self.slots {
@@ -100,7 +111,12 @@ pub(super) async fn for_commit(call: &Call, group: &str) -> Answer<(Arc<Coordina
 }
 
 pub(super) fn user(call: &Call) -> User<'_> {
-    User { principal: &call.caller.principal, administrator: call.caller.administrator }
+    let caller = &call.caller;
+    User {
+        principal: &caller.principal,
+        administrator: caller.administrator,
+        rights: &caller.rights,
+    }
 }
 
 pub(crate) async fn run(gateway: Arc<Gateway>) {

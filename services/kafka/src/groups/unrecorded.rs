@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError as Error;
 use parking_lot::Mutex;
 use quorate_client::{Consistency, CursorInfo, ErrorKind, KAFKA_CURSOR_PREFIX, LogInfo};
@@ -133,14 +132,17 @@ async fn cursors_of(call: &Call, log: &LogInfo) -> Answer<Vec<String>> {
 /// Otherwise it would process records again after each restart, and most clients would not say so.
 ///
 /// It gives up quickly: a join must not depend on the topics, and the commit is refused anyway.
-pub async fn check_can_commit(call: &Call, group: &str, subscribed: BTreeSet<Bytes>) -> Answer<()> {
+pub async fn check_can_commit(
+    call: &Call,
+    group: &str,
+    subscribed: &BTreeSet<String>,
+) -> Answer<()> {
     const TIMEOUT: Duration = Duration::from_secs(2);
     if call.gateway.sites.are_several() {
         return Ok(());
     }
     let deadline = Instant::now() + TIMEOUT;
-    let subscribed: Vec<&str> =
-        subscribed.iter().filter_map(|name| str::from_utf8(name).ok()).collect();
+    let subscribed: Vec<&str> = subscribed.iter().map(String::as_str).collect();
     let cursor = names::cursor_name(group);
     let check = |index: usize| has_source_cursor(call, subscribed[index], &cursor);
     let answers = partitions::each(0..subscribed.len(), deadline, check).await;

@@ -14,6 +14,7 @@ use quorate_client::{AccessToken, Client, Error, ErrorKind, WhoAmIResponse};
 use quorate_kit::{options::Global, sdk};
 use tokio::time::{self, Instant};
 
+use super::Rights;
 use crate::{call::Caller, wire::Closed};
 
 /// Heartbeats and cached metadata don't reach the cluster, so credentials are checked this often.
@@ -59,7 +60,10 @@ impl Login {
                 _ => continue,
             }
             let why = match self.caller.client.who_am_i().await {
-                Ok(who) if self.is_for(&who) => continue,
+                Ok(who) if self.is_for(&who) => {
+                    self.caller.rights.update(who.rules);
+                    continue;
+                }
                 Ok(_) => "its permissions have changed, so it has to connect again".to_owned(),
                 Err(error) if is_refusal(&error) => error.message().to_owned(),
                 // While the cluster can't be asked, it serves no request either.
@@ -134,13 +138,17 @@ impl Callers {
         };
         let mut known = self.known.lock();
         if let Some(login) = known.get(&key).filter(is_valid).filter(|login| login.is_for(&who)) {
+            login.caller.rights.update(who.rules);
             return Ok(login.clone());
         }
         if known.len() >= MAX_KEPT {
             known.retain(|_, login| Arc::strong_count(login) > 1);
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let caller = Caller { id, client, principal: who.name, administrator: who.administrator };
+        let rights = Rights::default();
+        rights.update(who.rules);
+        let caller =
+            Caller { id, client, principal: who.name, administrator: who.administrator, rights };
         let checked = Mutex::new((Instant::now(), None));
         let login = Arc::new(Login { caller: Arc::new(caller), checked });
         known.insert(key, login.clone());

@@ -3,10 +3,12 @@
 
 mod callers;
 mod login;
+mod rights;
 mod tls;
 
 pub(crate) use self::{
     callers::{Callers, is_refusal},
     login::{Authenticated, authenticate},
+    rights::{Action, Rights},
     tls::Tls,
 };

@@ -125,7 +125,6 @@ pub(crate) async fn metadata(
 }
 
 /// The topics that the caller may read, sorted by name. It lists every log.
-#[allow(dead_code, reason = "the groups of KIP-848 list topics")]
 pub(crate) async fn list(call: &Call) -> Result<Vec<Identified>, Refusal> {
     let topics = before(Instant::now() + TIMEOUT, all(call, &mut Later::default())).await?;
     Ok(topics.iter().flat_map(|(_, topic)| topic).map(Identified::of).collect())

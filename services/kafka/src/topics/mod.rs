@@ -26,7 +26,6 @@ mod upgrade;
 
 use quorate_client::topic::{self, Topic, TopicError};
 
-#[allow(unused_imports, reason = "the groups of KIP-848 list and identify topics")]
 pub(crate) use self::{
     alter::{alter_configs, incremental_alter_configs},
     announced::Announced,

@@ -70,22 +70,33 @@ apis! {
         Since(3, &I32), Structs(&[Text, Structs(&[I32, Since(2, &EPOCH), I32])]),
     ];
 
-    FindCoordinator 0..=3 => [Text, Since(1, &I8)];
-    JoinGroup 0..=7 => [Text, I32, Since(1, &I32), Text, Since(5, &Text), Text, Structs(&[Text, Blob])];
+    FindCoordinator 0..=6 => [Until(3, &Text), Since(1, &I8), Since(4, &Values(&Text))];
+    JoinGroup 0..=9 => [
+        Text, I32, Since(1, &I32), Text, Since(5, &Text), Text, Structs(&[Text, Blob]), Since(8, &Text),
+    ];
     SyncGroup 0..=5 => [
         Text, I32, Text, Since(3, &Text), Since(5, &Text), Since(5, &Text), Structs(&[Text, Blob]),
     ];
     Heartbeat 0..=4 => [Text, I32, Text, Since(3, &Text)];
-    LeaveGroup 0..=4 => [Text, Until(2, &Text), Since(3, &Structs(&[Text, Text]))];
-    OffsetCommit 2..=8 => [
-        Text, I32, Text, Since(7, &Text), Until(4, &I64),
-        Structs(&[Text, Structs(&[I32, I64, Since(6, &I32), Text])]),
+    LeaveGroup 0..=5 => [Text, Until(2, &Text), Since(3, &Structs(&[Text, Text, Since(5, &Text)]))];
+    ConsumerGroupHeartbeat 0..=1 => [
+        Text, Text, I32, Text, Text, I32, Values(&Text), Since(1, &Text), Text,
+        Structs(&[UUID, Values(&I32)]),
     ];
-    OffsetFetch 1..=7 => [Text, Structs(&[Text, Values(&I32)]), Since(7, &I8)];
+    ConsumerGroupDescribe 0..=1 => [Values(&Text), I8];
+    OffsetCommit 1..=9 => [
+        Text, I32, Text, Since(7, &Text), Since(2, &Until(4, &I64)),
+        Structs(&[Text, Structs(&[I32, I64, Since(6, &I32), Until(1, &I64), Text])]),
+    ];
+    OffsetFetch 1..=9 => [
+        Until(7, &Text), Until(7, &Structs(&[Text, Values(&I32)])),
+        Since(8, &Structs(&[Text, Since(9, &Text), Since(9, &I32), Structs(&[Text, Values(&I32)])])),
+        Since(7, &I8),
+    ];
     OffsetDelete 0..=0 => [Text, Structs(&[Text, Structs(&[I32])])];
-    ListGroups 0..=4 => [Since(4, &Values(&Text))];
-    DescribeGroups 0..=5 => [Values(&Text), Since(3, &I8)];
-    DeleteGroups 0..=2 => [Values(&Text)];
+    ListGroups 0..=5 => [Since(4, &Values(&Text)), Since(5, &Values(&Text))];
+    DescribeGroups 0..=6 => [Values(&Text), Since(3, &I8)];
+    DeleteGroups 0..=3 => [Values(&Text)];
 
     CreateTopics 0..=7 => [
         Structs(&[Text, I32, I16, Structs(&[I32, Values(&I32)]), Structs(&[Text, Text])]), I32,

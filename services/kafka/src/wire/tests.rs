@@ -107,6 +107,7 @@ fn left_by_decoder(request: &Request) -> Option<usize> {
         Heartbeat HeartbeatRequest LeaveGroup LeaveGroupRequest OffsetCommit OffsetCommitRequest
         OffsetFetch OffsetFetchRequest OffsetDelete OffsetDeleteRequest ListGroups ListGroupsRequest
         DescribeGroups DescribeGroupsRequest DeleteGroups DeleteGroupsRequest CreateTopics CreateTopicsRequest
+        ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupDescribe ConsumerGroupDescribeRequest
         DeleteTopics DeleteTopicsRequest CreatePartitions CreatePartitionsRequest
         DeleteRecords DeleteRecordsRequest DescribeConfigs DescribeConfigsRequest
         AlterConfigs AlterConfigsRequest IncrementalAlterConfigs IncrementalAlterConfigsRequest

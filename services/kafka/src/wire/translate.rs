@@ -41,6 +41,14 @@ pub(super) const TRANSLATIONS: &[Translation] = &[
         known: 2,
         answer: &[Since(2, &I32), Structs(&[Text, Structs(&[I16, I32, Since(1, &I32), I64])])],
     },
+    Translation { key: ApiKey::OffsetCommit, versions: 1..=1, known: 2, answer: &[] },
+    Translation {
+        key: ApiKey::DeleteGroups,
+        versions: 3..=3,
+        known: 2,
+        // The error message is null.
+        answer: &[I32, Structs(&[Text, I16, Since(3, &Preset(&[0]))])],
+    },
     Translation {
         key: ApiKey::CreateTopics,
         versions: 0..=1,

@@ -6,16 +6,15 @@ use kafka_protocol::ResponseError::*;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::sync::oneshot::{Receiver, error::TryRecvError};
 
-use super::{as_instance, join};
+use super::{as_instance, join, root};
 use crate::groups::{
     Answer,
     group::{Identity, Joined, Synced},
     rebalance::Join,
-    registry::{Registry, Time, User},
+    registry::{Registry, Time},
     stored::{self, Replay},
 };
 
-const USER: User<'static> = User { principal: "app", administrator: false };
 const GROUPS: [&str; 3] = ["x", "y", "z"];
 
 #[derive(Default)]
@@ -111,7 +110,7 @@ impl World {
                 let fresh = join(&format!("m{}", self.ids), true, &protocols, b"");
                 let fresh = Join { member: id.clone(), id_first: true, ..fresh };
                 let join = instance.into_iter().fold(fresh, as_instance);
-                Step::Joining(self.registry.change(name, USER, time, |group, capacity| {
+                Step::Joining(self.registry.change(name, root(), time, |group, capacity| {
                     group.join(join, capacity, time.running)
                 })?)
             }
@@ -130,7 +129,7 @@ impl World {
                 let assignment = joined.generation.to_be_bytes();
                 let all = joined.members.iter().map(|member| (member.0.as_str(), &assignment[..]));
                 let all = all.collect();
-                Step::Syncing(self.registry.change(name, USER, time, |group, capacity| {
+                Step::Syncing(self.registry.change(name, root(), time, |group, capacity| {
                     group.sync(who, (None, None), &all, capacity, time.running)
                 })?)
             }
@@ -142,7 +141,7 @@ impl World {
                 Step::Work
             }
             Step::Work => {
-                let group = self.registry.find(name, USER)?.ok_or(UnknownMemberId)?;
+                let group = self.registry.find(name, root())?.ok_or(UnknownMemberId)?;
                 group.may_commit(who, time.running)?;
                 let last = self.committed.insert(name, who.generation);
                 assert!(last <= Some(who.generation), "an older generation has committed");
@@ -171,7 +170,7 @@ fn groups_that_rebalance_at_once_lose_no_member_and_get_no_empty_assignment() {
                 1 => clients[n] = new(n),
                 2 => {
                     let (client, time) = (std::mem::replace(&mut clients[n], new(n)), world.time);
-                    let left = world.registry.change(client.group, USER, time, |group, _| {
+                    let left = world.registry.change(client.group, root(), time, |group, _| {
                         Ok(group.leave(&[(&client.id, None)], time.running))
                     });
                     assert!(matches!(left.unwrap()[..], [Ok(()) | Err(UnknownMemberId)]));

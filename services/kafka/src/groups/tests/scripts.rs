@@ -197,6 +197,16 @@ fn a_restarted_static_member_keeps_its_assignment_and_fences_its_predecessor() {
 }
 
 #[test]
+fn a_restarted_leader_that_can_skip_the_assignment_stays_the_leader() {
+    let instance = |id| as_instance(join(id, true, RANGE, TOPIC_T), "one");
+    let mut script = Script::stable([instance("a"), join("b", true, RANGE, TOPIC_T)]);
+    let restart = Join { can_skip_assignment: true, ..instance("a2") };
+    let joined = now(script.join(restart).unwrap()).unwrap();
+    assert_eq!((&*joined.leader, joined.members.len(), joined.skip_assignment), ("a2", 2, true));
+    assert_eq!(now(script.sync("a2").unwrap()).unwrap().assignment, "a");
+}
+
+#[test]
 fn a_static_member_keeps_its_place_in_a_rebalance_that_it_misses() {
     let mut script = Script::stable([as_instance(join("a", true, RANGE, b""), "one")]);
     let b = script.join(join("b", true, RANGE, b"")).unwrap();

@@ -1,4 +1,4 @@
-//! Names, records, owners and limits.
+//! Names, records and limits.
 
 use std::collections::BTreeMap;
 
@@ -6,33 +6,29 @@ use kafka_protocol::ResponseError::*;
 use proptest::{prelude::*, test_runner::RngSeed};
 use quorate_client::{Batch, Record};
 
-use super::{SESSION, join, who};
+use super::{SESSION, join, root, who};
 use crate::groups::{
     Answer, names,
     rebalance::INITIAL_DELAY,
-    registry::{MAX_GROUP_BYTES, MAX_LOG_BYTES, MAX_NAME_BYTES, Registry, Time, User},
+    registry::{MAX_GROUP_BYTES, MAX_LOG_BYTES, MAX_NAME_BYTES, Registry, Time},
     stored::{self, Replay, StoredGroup, StoredMember},
 };
 
-const APP: User<'static> = User { principal: "app", administrator: false };
-const ROOT: User<'static> = User { principal: "root", administrator: true };
 const DAY_MS: u64 = 86_400_000;
 
-fn joins(registry: &mut Registry, name: &str, user: User<'_>, bytes: usize) -> Answer<()> {
+fn joins(registry: &mut Registry, name: &str, bytes: usize) -> Answer<()> {
     let join = join(&format!("m{}", registry.bytes()), true, &["range"], &vec![0; bytes]);
-    registry.change(name, user, Time::default(), |group, capacity| {
+    registry.change(name, root(), Time::default(), |group, capacity| {
         group.join(join, capacity, Time::default().running)?;
-        user.claim(group, true);
         Ok(())
     })
 }
 
-fn commits(registry: &mut Registry, user: User<'_>, partitions: i32, unix_ms: u64) -> Answer<()> {
+fn commits(registry: &mut Registry, partitions: i32, unix_ms: u64) -> Answer<()> {
     let time = Time { unix_ms, ..Time::default() };
-    registry.change("g", user, time, |group, capacity| {
+    registry.change("g", root(), time, |group, capacity| {
         group.use_topics(&BTreeMap::from([("t", partitions)]), capacity)?;
         group.note_use(time);
-        user.claim(group, false);
         Ok(())
     })
 }
@@ -72,35 +68,20 @@ fn a_group_of_several_records_counts_only_when_it_is_complete() {
 }
 
 #[test]
-fn a_group_belongs_to_its_first_user_but_not_to_an_administrator_who_prepares_it() {
-    let (mut registry, other) = (Registry::default(), User { principal: "other", ..APP });
-    commits(&mut registry, ROOT, 1, 0).unwrap();
-    joins(&mut registry, "g", User { principal: "", ..ROOT }, 0).unwrap();
-    joins(&mut registry, "g", APP, 0).unwrap();
-    assert_eq!(joins(&mut registry, "g", other, 0), Err(GroupAuthorizationFailed));
-    assert_eq!(joins(&mut registry, "g", ROOT, 0), Ok(()));
-    joins(&mut registry, "h", ROOT, 0).unwrap();
-    assert_eq!(joins(&mut registry, "h", APP, 0), Err(GroupAuthorizationFailed));
-    registry.delete("g");
-    assert_eq!(joins(&mut registry, "g", other, 0), Ok(()));
-}
-
-#[test]
 fn memory_is_bounded_and_comes_back() {
     let mut registry = Registry::default();
-    assert_eq!(joins(&mut registry, "a", APP, MAX_GROUP_BYTES), Err(GroupMaxSizeReached));
-    assert_eq!(commits(&mut registry, APP, i32::MAX, 0), Err(InvalidCommitOffsetSize));
-    assert_eq!(joins(&mut registry, &"n".repeat(1 << 15), APP, 0), Err(InvalidGroupId));
+    assert_eq!(joins(&mut registry, "a", MAX_GROUP_BYTES), Err(GroupMaxSizeReached));
+    assert_eq!(commits(&mut registry, i32::MAX, 0), Err(InvalidCommitOffsetSize));
+    assert_eq!(joins(&mut registry, &"n".repeat(1 << 15), 0), Err(InvalidGroupId));
     assert_eq!((registry.bytes(), registry.revision()), (0, 0), "a refusal leaves nothing");
-    let joined =
-        ["a", "a", "b", "c", "d"].map(|name| joins(&mut registry, name, APP, 5 << 20).is_ok());
+    let joined = ["a", "a", "b", "c", "d"].map(|name| joins(&mut registry, name, 5 << 20).is_ok());
     assert_eq!(joined, [true, false, true, true, false]);
     assert!(registry.bytes() <= MAX_LOG_BYTES);
 
     let time = Time { running: INITIAL_DELAY, unix_ms: 0 };
     registry.tick(time);
     let large = vec![0; 2 << 20];
-    let synced = registry.change("a", APP, time, |group, capacity| {
+    let synced = registry.change("a", root(), time, |group, capacity| {
         let all = BTreeMap::from([("m0", &large[..])]);
         group.sync(who("m0", 1), (None, None), &all, capacity, time.running)
     });
@@ -116,12 +97,12 @@ fn a_group_is_abandoned_a_week_after_its_last_member_or_commit() {
         let time = Time { unix_ms: day * DAY_MS, ..Time::default() };
         registry.iter().any(|(_, group)| group.is_abandoned(time))
     };
-    commits(&mut registry, APP, 1, 0).unwrap();
-    commits(&mut registry, APP, 1, 1000).unwrap();
+    commits(&mut registry, 1, 0).unwrap();
+    commits(&mut registry, 1, 1000).unwrap();
     assert_eq!(registry.revision(), 1, "most commits don't store the group");
-    commits(&mut registry, APP, 1, 5 * DAY_MS).unwrap();
+    commits(&mut registry, 1, 5 * DAY_MS).unwrap();
     assert!(!abandoned(&registry, 12) && abandoned(&registry, 13));
-    joins(&mut registry, "g", APP, 0).unwrap();
+    joins(&mut registry, "g", 0).unwrap();
     assert!(!abandoned(&registry, 100));
     registry.tick(Time { running: INITIAL_DELAY, unix_ms: 5 * DAY_MS });
     registry.tick(Time { running: SESSION * 2, unix_ms: 100 * DAY_MS });

@@ -1,0 +1,168 @@
+//! Who may use and see a group.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::BufMut;
+use kafka_protocol::ResponseError::GroupAuthorizationFailed;
+use quorate_client::{AccessRule, CallerRules};
+
+use super::{UNLIMITED, join};
+use crate::{
+    groups::{Answer, access::User, group::Group, rebalance::Join, stored::StoredGroup},
+    security::Rights,
+};
+
+const NAME: &str = "billing";
+const NOW: Duration = Duration::ZERO;
+
+struct Principal {
+    name: &'static str,
+    rights: Rights,
+}
+
+fn principal(name: &'static str, rules: &[&str]) -> Principal {
+    let rule = |rule: &&str| {
+        let (action, logs) = rule.split_once(':').unwrap();
+        AccessRule { actions: vec![action.to_owned()], logs: logs.to_owned() }
+    };
+    let rights = Rights::default();
+    rights.update(Some(CallerRules { rules: rules.iter().map(rule).collect() }));
+    Principal { name, rights }
+}
+
+impl Principal {
+    fn user(&self) -> User<'_> {
+        User { principal: self.name, administrator: false, rights: &self.rights }
+    }
+
+    /// Without a topic, it joins as a worker of Connect does.
+    fn joins(&self, group: &mut Group, topic: Option<&str>) -> Answer<()> {
+        if !self.user().may_enter(NAME, group) {
+            return Err(GroupAuthorizationFailed);
+        }
+        let mut metadata = vec![0, 0, 0, 0, 0, 1];
+        metadata.put_u16(topic.unwrap_or_default().len() as u16);
+        metadata.put_slice(topic.unwrap_or_default().as_bytes());
+        let protocol_type = if topic.is_some() { "consumer" } else { "connect" }.to_owned();
+        let mut join = Join { protocol_type, ..join(self.name, true, &["range"], &metadata) };
+        join.profile.principal = self.name.to_owned();
+        let topics = topic.map(|topic| [topic.to_owned()].into());
+        let join = |group: &mut Group| group.join(join, UNLIMITED, NOW).map(drop);
+        self.user().join(NAME, group, topics.as_ref(), NOW, join)
+    }
+
+    fn commits(&self, group: &mut Group, topic: &str) {
+        assert!(self.user().may_enter(NAME, group));
+        group.use_topics(&BTreeMap::from([(topic, 1)]), UNLIMITED).unwrap();
+        self.user().note_commit(group, !group.is_empty());
+    }
+
+    /// Joins, commits and leaves. Then another gateway takes over.
+    fn consumes(&self, group: &mut Group, topic: &str) {
+        self.joins(group, Some(topic)).unwrap();
+        self.commits(group, topic);
+        group.dismiss_members(NOW);
+        *group = Group::restore(group.store(), NOW);
+    }
+}
+
+fn app() -> Principal {
+    principal("app", &["read:orders/#"])
+}
+
+fn stranger() -> Principal {
+    principal("stranger", &["read:x"])
+}
+
+fn members(group: &Group) -> Vec<&str> {
+    group.members.keys().map(String::as_str).collect()
+}
+
+#[test]
+fn a_tool_that_copies_offsets_claims_nothing() {
+    let mut group = Group::default();
+    let mover = principal("mover", &["read:*"]);
+    mover.commits(&mut group, "orders");
+    mover.commits(&mut group, "retired");
+    assert_eq!((&group.owner, group.committer.as_deref()), (&None, Some("mover")));
+    assert_eq!(app().joins(&mut group, Some("orders")), Ok(()));
+}
+
+#[test]
+fn an_earlier_use_of_the_name_neither_locks_out_nor_disturbs_the_application() {
+    let mut group = Group::default();
+    assert_eq!(stranger().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
+    stranger().consumes(&mut group, "x");
+    app().joins(&mut group, Some("orders")).unwrap();
+    app().commits(&mut group, "orders");
+    assert_eq!(stranger().joins(&mut group, Some("x")), Err(GroupAuthorizationFailed));
+    assert!(!stranger().user().may_view(NAME, &group));
+    principal("successor", &["read:orders"]).joins(&mut group, Some("orders")).unwrap();
+    assert_eq!(members(&group), ["app", "successor"]);
+}
+
+#[test]
+fn a_guest_has_to_leave_when_the_application_comes_back() {
+    let mut migrated = Group::default();
+    principal("mover", &["read:*"]).commits(&mut migrated, "orders");
+    let mut used = Group::default();
+    app().consumes(&mut used, "orders");
+    for mut group in [migrated, used] {
+        assert!(!stranger().user().may_use(NAME, &group), "it could delete the group");
+        stranger().joins(&mut group, None).unwrap();
+        app().joins(&mut group, Some("orders")).unwrap();
+        assert_eq!(members(&group), ["app"]);
+        assert_eq!(stranger().joins(&mut group, None), Err(GroupAuthorizationFailed));
+    }
+}
+
+#[test]
+fn a_rule_for_the_name_takes_the_group_and_reserves_it() {
+    let mut group = Group::default();
+    stranger().joins(&mut group, Some("x")).unwrap();
+    stranger().commits(&mut group, "x");
+    assert_eq!(app().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
+    for worker in ["one", "two"] {
+        principal(worker, &["read:kafka:billing"]).joins(&mut group, None).unwrap();
+    }
+    assert_eq!(members(&group), ["one", "two"]);
+    group.dismiss_members(NOW);
+    let mut group = Group::restore(group.store(), NOW);
+    assert_eq!(app().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
+}
+
+#[test]
+fn an_owner_from_an_earlier_release_keeps_its_access_and_its_protection() {
+    let stored = StoredGroup {
+        owner: Some("old".to_owned()),
+        topics: [("orders".to_owned(), 1)].into(),
+        ..StoredGroup::default()
+    };
+    let mut group = Group::restore(stored, NOW);
+    assert_eq!(stranger().joins(&mut group, Some("x")), Err(GroupAuthorizationFailed));
+    app().consumes(&mut group, "orders");
+    assert_eq!(principal("old", &[]).joins(&mut group, Some("orders")), Ok(()));
+}
+
+#[test]
+fn with_nodes_that_report_no_rules_a_group_belongs_to_its_first_member() {
+    let unknown = |name| Principal { name, rights: Rights::default() };
+    let mut group = Group::default();
+    unknown("app").consumes(&mut group, "orders");
+    assert_eq!(unknown("other").joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
+    assert_eq!(unknown("app").joins(&mut group, Some("orders")), Ok(()));
+}
+
+#[test]
+fn a_monitor_sees_a_group_and_cannot_use_it() {
+    let mut group = Group::default();
+    app().consumes(&mut group, "orders");
+    app().joins(&mut group, Some("orders")).unwrap();
+    for (rule, sees) in
+        [("view:*", true), ("view:orders/#", true), ("view:kafka:*", true), ("view:x", false)]
+    {
+        let monitor = principal("monitor", &[rule, "append:*"]);
+        assert_eq!(monitor.user().may_view(NAME, &group), sees, "{rule}");
+        assert!(!monitor.user().may_enter(NAME, &group), "{rule}");
+    }
+}
