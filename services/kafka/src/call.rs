@@ -14,7 +14,7 @@ use crate::{
     report::Reporter,
     security::{Callers, Rights},
     sites::Sites,
-    topics::{Announced, Topics, Upgrades},
+    topics::{Announced, Defaults, Topics, Upgrades},
 };
 
 /// Everything that connections share.
@@ -30,6 +30,7 @@ pub(crate) struct Gateway {
     pub callers: Callers,
     pub brokers: Brokers,
     pub topics: Topics,
+    pub defaults: Defaults,
     pub announced: Announced,
     pub upgrades: Upgrades,
     pub producers: Producers,

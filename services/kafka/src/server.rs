@@ -26,6 +26,7 @@ use crate::{
     report::Reporter,
     security::{Callers, Tls},
     sites::{Origin, Sites, sort_endpoints},
+    topics::{Defaults, maintain_defaults},
     wire::{Budget, Closed},
 };
 
@@ -70,7 +71,7 @@ pub fn run<'a>(
         let global = &sort_endpoints(global).await;
         let own = sdk::listening_client(global, |_| {})?;
         let mut interrupted = std::pin::pin!(interrupt());
-        let Joined { who, sites, origin, brokers } = tokio::select! {
+        let Joined { who, sites, origin, brokers, defaults } = tokio::select! {
             joined = join(&own, (address, &advertised), args.broker_id, output) => joined?,
             failure = &mut interrupted => return Err(failure),
         };
@@ -86,6 +87,7 @@ pub fn run<'a>(
             callers,
             brokers,
             topics: Default::default(),
+            defaults,
             upgrades: Default::default(),
             producers: Default::default(),
             fetcher: Default::default(),
@@ -110,6 +112,7 @@ pub fn run<'a>(
         tokio::select! {
             never = accept(listener, tls.as_ref(), &shared) => match never {},
             never = coordinate(&gateway) => match never {},
+            never = maintain_defaults(&gateway) => match never {},
             never = reloading => match never {},
             _ = interrupted => {}
         }
@@ -139,6 +142,7 @@ struct Joined {
     sites: Sites,
     origin: Origin,
     brokers: Brokers,
+    defaults: Defaults,
 }
 
 /// Registers the gateway as a broker. Waits for a cluster that is down or still being upgraded.
@@ -155,7 +159,8 @@ async fn join(
             let home = sites.client(sites.home());
             let who = home.who_am_i().await?;
             let brokers = Brokers::join(home, addresses, id).await?;
-            Ok(brokers.map(|brokers| Joined { who, sites, origin, brokers }))
+            let defaults = Defaults::read(home).await?;
+            Ok(brokers.map(|brokers| Joined { who, sites, origin, brokers, defaults }))
         };
         let joined: Result<_, quorate_client::Error> = joined.await;
         let waiting = match joined {

@@ -69,6 +69,7 @@ pub(super) async fn create(
         }
     }
     note_unused_retention(&asked.settings, output);
+    note_real_values(&asked.settings, output);
     let summary = found.as_ref().map(Description::summary);
     let document = json!({ "created": created, "topic": summary });
     output.answer(&document, || with_spread(&outcome, summary.as_ref()))
@@ -127,6 +128,7 @@ pub(super) async fn configure(
     }
     let settings = topic.settings_in_effect();
     note_unused_retention(&settings, output);
+    note_real_values(&topic.settings, output);
     let given: BTreeMap<_, _> = settings.iter().collect();
     let document = json!({ "name": name, "settings": given, "complete": !topic.applying });
     output.answer_verbatim(&document, || render::settings(&settings).join("\n") + "\n")
@@ -224,6 +226,16 @@ fn note_unused_retention(settings: &Settings, output: Output) {
     {
         output
             .note("retention.ms and retention.bytes apply only if cleanup.policy includes delete");
+    }
+}
+
+fn note_real_values(settings: &Settings, output: Output) {
+    for (name, real) in settings.clone().real().iter() {
+        let asked = settings.value(name);
+        if asked != real {
+            let real = if real.is_empty() { "empty" } else { real };
+            output.note(&format!("{name} is {real} in effect, not {asked}"));
+        }
     }
 }
 

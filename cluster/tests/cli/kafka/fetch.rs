@@ -217,10 +217,11 @@ fn time_lookups_work_with_unordered_timestamps(sdk: &Sdk, connection: &mut Conne
     let keys = times.map(|time: i64| time.to_string());
     let written: Vec<_> =
         keys.iter().zip(times).map(|(key, time)| (Some(&key[..]), Some("v"), Some(time))).collect();
-    for name in ["times", "keyed-times", "append-times"] {
+    for name in ["times", "keyed-times"] {
         assert_eq!(list(connection, name, HIGHEST), Ok((-1, -1)));
         written.chunks(3).for_each(|batch| sdk.append(name, batch));
     }
+    assert_eq!(connection.append("append-times", (-1, -1, -1), &["v"]), Ok(0));
     sdk.trim("times", 1);
     sdk.trim("keyed-times", 4);
     for (name, first) in [("times", 1), ("keyed-times", 0)] {

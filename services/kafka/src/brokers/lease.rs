@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 use super::{Address, Broker, Brokers, outage::Outage};
 use crate::{report::Reporter, sites::MOVE_WITHIN};
 
-const LOG: &str = "_kafka/brokers";
+pub(crate) const LOG: &str = "_kafka/brokers";
 const LEASE: Duration = Duration::from_secs(6);
 /// The part of a lease that its holder relies on. The rest allows for clocks that run at different rates.
 const RELIABLE: Duration = Duration::from_secs(5);
@@ -150,7 +150,7 @@ impl Lease {
 }
 
 /// The attribute also makes sure that the cluster has the format level that the gateway needs.
-async fn create_log(client: &Client) -> Result<(), Error> {
+pub(crate) async fn create_log(client: &Client) -> Result<(), Error> {
     let options = LogOptions { if_absent: true, ..LogOptions::default() };
     let purpose = ("purpose".to_owned(), "its cursors are the Kafka gateways".to_owned());
     client.create_log_with_attributes(LOG, &options, &Attributes::from([purpose])).await.map(drop)

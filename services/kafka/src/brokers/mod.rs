@@ -19,6 +19,7 @@ use tokio::{sync::watch, time::Instant};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::lease::Lease;
+pub(crate) use self::lease::{LOG, create_log};
 
 /// The longest name in the DNS.
 const MAX_HOST_BYTES: usize = 253;

@@ -1,35 +1,30 @@
-//! From the batch that a Kafka client sent to the one that the log stores.
+//! From the batch that a Kafka client sent to the ones that the log stores.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use quorate_client::{Batch, BatchBuilder, Error, MAX_BATCH_RECORDS, table::MAX_TABLE_KEY_BYTES};
+use quorate_client::{Batch, Error, MAX_BATCH_BYTES};
 use quorate_packing::{
-    Record, UnpackError,
-    kafka::{CONTROL, Form, Header, Records, TRANSACTIONAL, UNCOMPRESSED},
+    UnpackError,
+    kafka::{self, CONTROL, Form, Header, Records, TRANSACTIONAL, UNCOMPRESSED},
 };
 
+use super::{BatchWriter, Rules, Time, split::Splitter, stored_records};
 use crate::refusal::Refusal;
-
-/// What the topic requires of records.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Rules {
-    /// Each record needs a key.
-    pub compacted: bool,
-    /// Each record needs a key that a table accepts.
-    pub table: bool,
-    /// The records' own times are dropped, so readers get the time of the append.
-    pub log_append_time: bool,
-}
 
 fn invalid(message: impl Into<String>) -> Refusal {
     Refusal::new(ResponseError::InvalidRecord, message)
 }
 
-/// Checks and converts a batch. `scratch` takes the decompressed records: if they need more, the batch is refused with
-/// `MESSAGE_TOO_LARGE`. A compressed batch also keeps its compressed form, if consumers can get that verbatim.
-pub(crate) fn decode(batch: &[u8], rules: Rules, scratch: &mut [u8]) -> Result<Batch, Refusal> {
+/// Checks a whole batch, and converts it into one or more [pieces](super::split). `scratch` takes the decompressed
+/// records: if they need more, the batch is refused with `MESSAGE_TOO_LARGE`. A compressed batch also keeps its
+/// compressed form, if consumers can get that verbatim.
+pub(crate) fn decode(
+    batch: &[u8],
+    rules: Rules,
+    scratch: &mut [u8],
+) -> Result<Vec<Batch>, Refusal> {
     let header = Header::of(batch)?;
-    let verbatim = header.codec() != UNCOMPRESSED && !rules.table && !rules.log_append_time;
+    let verbatim = header.codec() != UNCOMPRESSED && rules.stored_codec(&header) == header.codec();
     if verbatim {
         match convert(batch, &header, rules, Form::Regular, scratch) {
             Err(UnpackError::Irregular(_)) => {}
@@ -46,34 +41,67 @@ fn convert(
     rules: Rules,
     form: Form,
     scratch: &mut [u8],
-) -> Result<Result<Batch, Refusal>, UnpackError> {
+) -> Result<Result<Vec<Batch>, Refusal>, UnpackError> {
     let mut records = Records::of(batch, form, scratch)?;
     if let Err(refusal) = check(header) {
         return Ok(Err(refusal));
     }
-    // A stored record is a few bytes longer, mostly because its time is not relative.
-    let capacity = records.decompressed_bytes() + 10 * header.records as usize;
-    let mut builder = BatchBuilder::with_capacity(capacity);
+    let kafka_bytes = records.decompressed_bytes();
+    // The header's count is only a claim.
+    let count = (header.records as usize).min(kafka_bytes);
+    let mut splitter = Splitter::new(count, kafka_bytes, !rules.log_append_time);
+    let checks = rules.checks_for(header);
+    let mut number = 0;
     while let Some(record) = records.read()? {
-        if let Err(refusal) = push(&mut builder, record, rules) {
+        let pushed = checks
+            .check(number, &record)
+            .and_then(|()| splitter.push(&record).map_err(|error| over_limit(number, &error)));
+        if let Err(refusal) = pushed {
             return Ok(Err(refusal));
         }
+        number += 1;
     }
-    let plain = builder.build().expect("a checked header claims a record");
-    if header.codec() == UNCOMPRESSED {
-        return Ok(Ok(plain));
+    let mut pieces = splitter.finish();
+    let is_whole = pieces.len() == 1 && kafka_bytes <= MAX_BATCH_BYTES;
+    if is_whole && form == Form::Regular {
+        let whole = pieces.remove(0).sent_as(batch.len(), Some(records.normalized().into()));
+        pieces.push(whole);
+        return Ok(Ok(pieces));
     }
-    let normalized = (form == Form::Regular).then(|| Bytes::from(records.normalized()));
-    Ok(Ok(plain.sent_as(batch.len(), normalized)))
+    let codec = rules.stored_codec(header);
+    if codec != UNCOMPRESSED && (!is_whole || rules.recompresses(header)) {
+        return Ok(pieces.into_iter().map(|piece| compressed(piece, codec)).collect());
+    }
+    if header.codec() == UNCOMPRESSED || rules.codec == Some(UNCOMPRESSED) {
+        return Ok(Ok(pieces));
+    }
+    Ok(Ok(with_sent_size(pieces, batch.len())))
 }
 
-fn push(builder: &mut BatchBuilder, record: Record<'_>, rules: Rules) -> Result<(), Refusal> {
-    let number = builder.record_count() as usize;
-    check_key(record.key, rules).map_err(|why| invalid(format!("record {number}: {why}")))?;
-    let timestamp_ms = record.timestamp_ms.filter(|_| !rules.log_append_time);
-    builder
-        .push_nullable(record.key, record.value, record.headers, timestamp_ms)
-        .map_err(|error| over_limit(number, &error))
+/// Gives a piece the form in which consumers get it. It stays plain if that would be too large for a node.
+fn compressed(piece: Batch, codec: u16) -> Result<Batch, Refusal> {
+    let mut uncompressed = Vec::with_capacity(piece.bytes().len());
+    let mut writer = BatchWriter::new(&mut uncompressed, 0);
+    for (record, offset) in stored_records(piece.bytes()).zip(0..) {
+        let record = record?;
+        let time = record.timestamp_ms.expect("only records with their own times are compressed");
+        writer.push_stored(offset, Time::Created(time), &record);
+    }
+    writer.finish();
+    Ok(match kafka::compress(&uncompressed, codec) {
+        Some(batches) => piece.sent_as(batches.len(), Some(Bytes::from(batches))),
+        None => piece,
+    })
+}
+
+/// Lets retention count the pieces together as `sent_bytes`.
+fn with_sent_size(pieces: Vec<Batch>, sent_bytes: usize) -> Vec<Batch> {
+    let plain_bytes: u64 = pieces.iter().map(|piece| piece.bytes().len() as u64).sum();
+    let with_share = |piece: Batch| {
+        let share = (sent_bytes as u64 * piece.bytes().len() as u64).div_ceil(plain_bytes);
+        piece.sent_as(share as usize, None)
+    };
+    pieces.into_iter().map(with_share).collect()
 }
 
 fn check(header: &Header) -> Result<(), Refusal> {
@@ -86,14 +114,6 @@ fn check(header: &Header) -> Result<(), Refusal> {
     }
     if header.producer_id >= 0 && (header.producer_epoch < 0 || header.base_sequence < 0) {
         return Err(invalid("a batch with a producer id needs an epoch and a sequence"));
-    }
-    let records = header.records;
-    if records as usize > MAX_BATCH_RECORDS {
-        let message = format!(
-            "the batch has {records} records, over the limit MAX_BATCH_RECORDS = {MAX_BATCH_RECORDS}; send smaller \
-             batches"
-        );
-        return Err(Refusal::new(ResponseError::MessageTooLarge, message));
     }
     Ok(())
 }
@@ -115,18 +135,6 @@ impl From<UnpackError> for Refusal {
             _ => (ResponseError::InvalidRecord, ""),
         };
         Self::new(code, format!("{error}{advice}"))
-    }
-}
-
-fn check_key(key: Option<&[u8]>, rules: Rules) -> Result<(), String> {
-    match key.map(<[u8]>::len) {
-        None if rules.compacted || rules.table => {
-            Err("a compacted topic accepts only records with a key".to_owned())
-        }
-        Some(length) if rules.table && length > MAX_TABLE_KEY_BYTES => Err(format!(
-            "the key has {length} bytes, but a compacted topic allows at most MAX_TABLE_KEY_BYTES = {MAX_TABLE_KEY_BYTES}"
-        )),
-        _ => Ok(()),
     }
 }
 

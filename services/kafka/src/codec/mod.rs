@@ -2,13 +2,17 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `decode` | from Kafka's batch to the one that the log stores |
+//! | `decode` | from Kafka's batch to what the log stores |
+//! | `rules` | what a topic's settings require of a batch |
+//! | `split` | dividing a batch that is too large for one append |
 //! | `stored`, `writer` | from stored records to Kafka's batch |
 //! | `verbatim` | serving the batches that were stored as their producers compressed them |
 //!
 //! Nodes read this format too, so its parser is in `quorate_packing::kafka`.
 
 mod decode;
+mod rules;
+mod split;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -18,8 +22,9 @@ mod writer;
 pub(crate) use quorate_packing::kafka::Header;
 
 pub(crate) use self::{
-    decode::{Rules, decode},
+    decode::decode,
+    rules::Rules,
     stored::stored_records,
     verbatim::{has_zstd, write_verbatim},
-    writer::BatchWriter,
+    writer::{BatchWriter, Time},
 };

@@ -36,14 +36,18 @@ fn value(bytes: Vec<u8>) -> Record {
 }
 
 fn push(writer: &mut BatchWriter<'_>, offset: i64, record: &Record) {
+    push_at(writer, offset, Time::Created(record.timestamp_ms), record);
+}
+
+fn push_at(writer: &mut BatchWriter<'_>, offset: i64, time: Time, record: &Record) {
     let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
     let (key, value) = (record.key.as_deref(), record.value.as_deref());
-    writer.push(offset, record.timestamp_ms, key, value, headers);
+    writer.push(offset, time, key, value, headers);
 }
 
 fn plain(records: &[Record]) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut writer = BatchWriter::new(&mut out, 0, false);
+    let mut writer = BatchWriter::new(&mut out, 0);
     records.iter().zip(0..).for_each(|(record, offset)| push(&mut writer, offset, record));
     writer.finish();
     out
@@ -105,7 +109,12 @@ fn compressed(batch: &[u8], form: usize) -> Vec<u8> {
 }
 
 fn decoded(batch: &[u8], rules: Rules) -> Result<Batch, Refusal> {
-    decode(batch, rules, &mut vec![0; MAX_BATCH_BYTES])
+    decode(batch, rules, &mut vec![0; MAX_BATCH_BYTES]).map(whole)
+}
+
+fn whole(mut pieces: Vec<Batch>) -> Batch {
+    assert_eq!(pieces.len(), 1);
+    pieces.remove(0)
 }
 
 fn stored(batch: &[u8]) -> Vec<Record> {
@@ -150,12 +159,25 @@ proptest! {
             prop_assert_eq!(parsed.timestamp_ms, Some(record.timestamp_ms));
         }
         let mut fetched = Vec::new();
-        let mut writer = BatchWriter::new(&mut fetched, 0, false);
+        let mut writer = BatchWriter::new(&mut fetched, 0);
         for (record, offset) in stored_records(batch.bytes()).map(Result::unwrap).zip(0..) {
-            writer.push_stored(offset, record.timestamp_ms.unwrap(), &record);
+            writer.push_stored(offset, Time::of(record.timestamp_ms, 0), &record);
         }
         writer.finish();
         prop_assert_eq!(fetched, sent);
+    }
+
+    #[test]
+    fn a_node_finds_the_same_records_in_a_recompressed_batch(
+        mut records in records(), form in 0..FORMS, codec in 1..=4_u16,
+    ) {
+        records.push(value(vec![0; 5000]));
+        let sent = compressed(&plain(&records), form);
+        prop_assume!(Header::of(&sent).unwrap().codec() != codec);
+        let batch = decoded(&sent, Rules { codec: Some(codec), ..Rules::default() }).unwrap();
+        let packed = batch.packed().unwrap();
+        prop_assert_eq!(Header::of(&packed.bytes).unwrap().codec(), codec);
+        prop_assert_eq!(stored(&packed.unpack().unwrap()), records);
     }
 
     #[test]
@@ -181,7 +203,7 @@ proptest! {
     ) {
         let valid = compressed(&plain(&records), form);
         let mut scratch = vec![0; 16 << 10];
-        let mut decode = |batch: &[u8]| decode(batch, Rules::default(), &mut scratch);
+        let mut decode = |batch: &[u8]| decode(batch, Rules::default(), &mut scratch).map(whole);
         for (at, change) in changes {
             let at = at.index(valid.len());
             prop_assert!(decode(&valid[..at]).is_err());
@@ -212,7 +234,7 @@ fn no_codec_writes_past_the_limit() {
     let needed = batch.len() - HEADER_BYTES;
     for form in 0..FORMS {
         let batch = compressed(&batch, form);
-        let with = |limit| decode(&batch, Rules::default(), &mut vec![0; limit]);
+        let with = |limit| decode(&batch, Rules::default(), &mut vec![0; limit]).map(whole);
         assert_eq!(stored(with(needed).unwrap().bytes()), records, "form {form}");
         for limit in [0, 1000, needed - 1] {
             let error = with(limit).unwrap_err().error;
@@ -235,6 +257,8 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
     };
     let any = Rules::default();
     let (compacted, table) = (Rules { compacted: true, ..any }, Rules { table: true, ..any });
+    let small = Rules { max_decompressed_bytes: 10, ..any };
+    let at = |timestamp_ms| one(Record { timestamp_ms, ..Record::default() });
     let cases = [
         (Vec::new(), any, InvalidRecord, "no record batch"),
         (changed(16, 1), any, UnsupportedForMessageFormat, "format 1"),
@@ -258,12 +282,9 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
             "more than the 1",
         ),
         (one(value(vec![0; MAX_RECORD_BYTES + 1])), any, MessageTooLarge, "MAX_RECORD_BYTES"),
-        (
-            plain(&vec![Record::default(); MAX_BATCH_RECORDS + 1]),
-            any,
-            MessageTooLarge,
-            "MAX_BATCH_RECORDS",
-        ),
+        (valid.clone(), Rules { max_before_ms: 1000, ..any }, InvalidTimestamp, "before.max.ms"),
+        (at(i64::MAX), Rules { max_after_ms: 1000, ..any }, InvalidTimestamp, "after.max.ms"),
+        (compressed(&key(11), 1), small, InvalidRecord, "max.decompressed.message.bytes"),
         (key(65_537), any, InvalidRecord, "MAX_KEY_BYTES"),
         (one(Record { headers, ..Record::default() }), any, InvalidRecord, "MAX_RECORD_BYTES"),
         (valid.clone(), compacted, InvalidRecord, "with a key"),
@@ -274,6 +295,10 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
         assert!(refusal.error == code && refusal.message.contains(words), "{words}: {refusal:?}");
     }
     assert!(decoded(&key(0), table).is_ok(), "the empty key is a key");
+    assert!(decoded(&key(11), small).is_ok(), "only compressed batches are concerned");
+    let bounded = Rules { max_before_ms: 0, max_after_ms: 0, ..any };
+    assert!(decoded(&at(-1), bounded).is_ok(), "a record needs no timestamp");
+    assert!(decoded(&valid, Rules { log_append_time: true, ..bounded }).is_ok());
 }
 
 #[test]
@@ -292,9 +317,10 @@ fn the_writer_starts_another_batch_where_the_format_requires_it() {
     ];
     for (log_append_time, records, end, expected) in cases {
         let mut out = Vec::new();
-        let mut writer = BatchWriter::new(&mut out, 5, log_append_time);
+        let mut writer = BatchWriter::new(&mut out, 5);
         for &(offset, timestamp_ms) in records {
-            push(&mut writer, offset, &Record { timestamp_ms, ..Record::default() });
+            let time = if log_append_time { Time::Appended } else { Time::Created };
+            push_at(&mut writer, offset, time(timestamp_ms), &Record::default());
         }
         match end {
             Some(last_offset) => writer.finish_at(last_offset),
@@ -350,4 +376,42 @@ fn verbatim_batches_get_only_their_offsets_and_epochs() {
     }
     assert!(has_zstd(&out) && !has_zstd(first));
     assert!(write_verbatim(&mut Vec::new(), &out[..out.len() - 1], 0, 0).is_err());
+}
+
+#[test]
+fn a_batch_is_split_at_the_same_records_whatever_the_settings() {
+    let record = |bytes: usize, n: usize| Record {
+        key: Some(n.to_be_bytes().to_vec()),
+        timestamp_ms: 1 << 41,
+        ..value(vec![0; bytes])
+    };
+    // Such a record takes 1,024 bytes with its timestamp. Without it, more would fit.
+    let large: Vec<_> = (0..4100).map(|n| record(1000, n)).collect();
+    let many: Vec<_> = (0..=MAX_BATCH_RECORDS).map(|n| record(0, n)).collect();
+    let any = Rules::default();
+    let mut scratch = vec![0; 2 * MAX_BATCH_BYTES];
+    for (records, expected) in [(large, [4096, 4]), (many, [65_536, 1])] {
+        let sent = compressed(&plain(&records), 6);
+        for rules in [any, Rules { log_append_time: true, ..any }, Rules { table: true, ..any }] {
+            let pieces = decode(&sent, rules, &mut scratch).unwrap();
+            assert_eq!(pieces.iter().map(Batch::record_count).collect::<Vec<_>>(), expected);
+            assert!(pieces[0].sent_bytes().unwrap() as usize <= 2 * sent.len());
+        }
+        let pieces = decode(&sent, any, &mut scratch).unwrap();
+        assert_eq!(&pieces[0].packed().unwrap().unpack().unwrap(), pieces[0].bytes());
+        assert!(pieces.iter().flat_map(|piece| stored(piece.bytes())).eq(records));
+    }
+}
+
+#[test]
+fn records_with_and_without_their_own_times_are_in_different_batches() {
+    let mut out = Vec::new();
+    let mut writer = BatchWriter::new(&mut out, 0);
+    for (offset, own_ms) in [(0, Some(7)), (1, None), (2, None), (3, Some(7))] {
+        push_at(&mut writer, offset, Time::of(own_ms, 7), &Record::default());
+    }
+    writer.finish();
+    let headers = quorate_packing::kafka::batches(&out).map(|batch| batch.unwrap().0);
+    let batches: Vec<_> = headers.map(|header| (header.attributes, header.records)).collect();
+    assert_eq!(batches, [(0, 1), (LOG_APPEND_TIME, 2), (0, 1)]);
 }

@@ -9,10 +9,35 @@ use quorate_packing::{
 
 use super::stored::StoredRecord;
 
+/// The time that consumers see for a record, in milliseconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Time {
+    /// The writer gave it.
+    Created(i64),
+    /// The record was stored without a time, so it has that of its append.
+    Appended(i64),
+}
+
+impl Time {
+    /// It depends only on what is stored, so a change of `message.timestamp.type` affects no earlier record.
+    pub fn of(own_ms: Option<i64>, appended_ms: u64) -> Self {
+        match own_ms {
+            Some(own_ms) => Self::Created(own_ms),
+            None => Self::Appended(i64::try_from(appended_ms).unwrap_or(i64::MAX)),
+        }
+    }
+
+    pub fn ms(self) -> i64 {
+        let (Self::Created(ms) | Self::Appended(ms)) = self;
+        ms
+    }
+}
+
 /// Writes one batch, or several where Kafka's format requires it. The output is complete only after `finish` or
 /// `finish_at`.
 pub(crate) struct BatchWriter<'a> {
     out: &'a mut Vec<u8>,
+    /// Whether the records of the current batch have [`Time::Appended`].
     log_append_time: bool,
     /// For the batches that are completed from here on.
     pub leader_epoch: i32,
@@ -26,11 +51,11 @@ pub(crate) struct BatchWriter<'a> {
 }
 
 impl<'a> BatchWriter<'a> {
-    pub fn new(out: &'a mut Vec<u8>, base_offset: i64, log_append_time: bool) -> Self {
+    pub fn new(out: &'a mut Vec<u8>, base_offset: i64) -> Self {
         Self {
             start: out.len(),
             out,
-            log_append_time,
+            log_append_time: false,
             leader_epoch: 0,
             base_offset,
             last_offset: base_offset,
@@ -45,22 +70,26 @@ impl<'a> BatchWriter<'a> {
         self.out.len()
     }
 
-    pub fn push_stored(&mut self, offset: i64, timestamp_ms: i64, record: &StoredRecord<'_>) {
-        self.push(offset, timestamp_ms, record.key, record.value, record.headers());
+    pub fn push_stored(&mut self, offset: i64, time: Time, record: &StoredRecord<'_>) {
+        self.push(offset, time, record.key, record.value, record.headers());
     }
 
     /// Adds a record. Offsets must ascend from the base offset, and may have gaps.
     pub fn push<'h>(
         &mut self,
         offset: i64,
-        timestamp_ms: i64,
+        time: Time,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
         headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)> + Clone,
     ) {
+        let timestamp_ms = time.ms();
+        let is_append_time = matches!(time, Time::Appended(_));
         // With the time of the append, clients give all records of a batch the same time.
         let time_fits = match timestamp_ms.checked_sub(self.base_timestamp_ms) {
-            Some(delta) => delta == 0 || !self.log_append_time,
+            Some(delta) => {
+                is_append_time == self.log_append_time && (delta == 0 || !is_append_time)
+            }
             None => false,
         };
         if !self.reaches(offset) || (self.records > 0 && !time_fits) {
@@ -68,6 +97,7 @@ impl<'a> BatchWriter<'a> {
         }
         if self.records == 0 {
             self.out.put_bytes(0, HEADER_BYTES);
+            self.log_append_time = is_append_time;
             (self.base_timestamp_ms, self.max_timestamp_ms) = (timestamp_ms, timestamp_ms);
         }
         self.max_timestamp_ms = self.max_timestamp_ms.max(timestamp_ms);

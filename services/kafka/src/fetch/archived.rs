@@ -8,12 +8,15 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    batch::time_ms,
     log::{Bounds, Log, refusal},
     memory::MIB,
     offsets::Found,
 };
-use crate::{call::Call, codec::stored_records, refusal::Refusal};
+use crate::{
+    call::Call,
+    codec::{Time, stored_records},
+    refusal::Refusal,
+};
 
 /// Consumers reset their offset right after the refusal.
 const GAP_KEPT_FOR: Duration = Duration::from_secs(10);
@@ -107,7 +110,8 @@ pub(super) async fn search(
 ) -> Result<Option<Found>, Refusal> {
     let deadline = Instant::now() + SEARCH_FOR;
     let _share = call.gateway.fetcher.memory.reserve(4 * MIB).await;
-    let since_ms = wanted_ms.unsigned_abs().saturating_sub(CLOCK_MARGIN_MS);
+    let margin_ms = if log.partition.rules.log_append_time { 0 } else { CLOCK_MARGIN_MS };
+    let since_ms = wanted_ms.unsigned_abs().saturating_sub(margin_ms);
     let mut next = first_offset(log.read().from_timestamp_ms(since_ms)).await?;
     while next < bounds.start {
         let mut batches = Vec::new();
@@ -122,7 +126,7 @@ pub(super) async fn search(
         let mut last = None;
         for batch in &batches {
             for (offset, record) in (batch.first_offset()..).zip(stored_records(batch.bytes())) {
-                let time_ms = time_ms(false, record?.timestamp_ms, batch.timestamp_ms());
+                let time_ms = Time::of(record?.timestamp_ms, batch.timestamp_ms()).ms();
                 last = Some(Found { offset, time_ms });
                 if offset >= next && time_ms >= wanted_ms {
                     return Ok(last);

@@ -6,21 +6,20 @@ use quorate_client::ReadBatch;
 
 use super::log::{Log, signed};
 use crate::{
-    codec::{BatchWriter, has_zstd, stored_records, write_verbatim},
+    codec::{BatchWriter, Time, has_zstd, stored_records, write_verbatim},
     refusal::Refusal,
 };
 
 /// The size of a batch's header.
 pub(super) const AROUND_BATCH: usize = 61;
 
-/// The producer's bytes, if the consumer can get them. They have the producer's timestamps, and all records, even
-/// those that were trimmed.
+/// The producer's bytes, if the consumer can get them. They have all records, even those that were trimmed.
 fn verbatim<'a>(batch: &'a ReadBatch, log: &Log) -> Option<&'a Bytes> {
     let bytes = batch.kafka_batches()?;
     let offsets = batch.offsets();
     let is_whole = offsets.end - offsets.start == u64::from(batch.count());
     let is_understood = log.takes_zstd || !has_zstd(bytes);
-    (is_whole && is_understood && !log.partition.log_append_time).then_some(bytes)
+    (is_whole && is_understood).then_some(bytes)
 }
 
 /// About how much [`write()`] adds.
@@ -37,14 +36,13 @@ pub(super) fn write(out: &mut Vec<u8>, batch: &ReadBatch, log: &Log) -> Result<(
         return write_verbatim(out, bytes, signed(offsets.start), leader_epoch);
     }
     let batch = batch.unpacked()?;
-    let append_time = log.partition.log_append_time;
-    let mut writer = BatchWriter::new(out, signed(offsets.start), append_time);
+    let mut writer = BatchWriter::new(out, signed(offsets.start));
     writer.leader_epoch = leader_epoch;
     let mut records = stored_records(batch.bytes());
     for offset in batch.first_offset()..offsets.end {
         let record = records.next().unwrap_or_else(|| Err(lacks(offset)))?;
         if offset >= offsets.start {
-            let time = time_ms(append_time, record.timestamp_ms, batch.timestamp_ms());
+            let time = Time::of(record.timestamp_ms, batch.timestamp_ms());
             writer.push_stored(signed(offset), time, &record);
         }
     }
@@ -55,9 +53,4 @@ pub(super) fn write(out: &mut Vec<u8>, batch: &ReadBatch, log: &Log) -> Result<(
 pub(super) fn lacks(offset: u64) -> Refusal {
     let message = format!("a stored batch lacks its record at offset {offset}");
     Refusal::new(ResponseError::UnknownServerError, message)
-}
-
-/// The time that consumers see for a record.
-pub(super) fn time_ms(append_time: bool, own_ms: Option<i64>, appended_ms: u64) -> i64 {
-    own_ms.filter(|_| !append_time).unwrap_or(signed(appended_ms))
 }

@@ -5,10 +5,13 @@ use kafka_protocol::ResponseError;
 use quorate_client::table::Row;
 
 use super::{
-    batch::{self, AROUND_BATCH, time_ms},
+    batch::{self, AROUND_BATCH},
     log::{Bounds, Log, refusal, signed},
 };
-use crate::{codec::BatchWriter, refusal::Refusal};
+use crate::{
+    codec::{BatchWriter, Time},
+    refusal::Refusal,
+};
 
 /// Bounds what is read in vain when a log's batches suddenly stop being compressed.
 const MAX_COMPRESSION: f64 = 16.0;
@@ -163,10 +166,9 @@ impl Page {
 
 /// Reads rows up to the log's start.
 async fn read_rows(log: &Log, Wanted { from, limit }: Wanted) -> Result<Chunk, Refusal> {
-    let append_time = log.partition.log_append_time;
     let (mut out, mut next) = (Vec::new(), from);
     let mut has_records = false;
-    let mut writer = BatchWriter::new(&mut out, signed(from), append_time);
+    let mut writer = BatchWriter::new(&mut out, signed(from));
     let bounds = 'pages: loop {
         // Rows are cheap to leave to the next request, but a page costs a call.
         let page = Page::read(log, next, (limit - limit / 8).saturating_sub(writer.len())).await?;
@@ -174,7 +176,7 @@ async fn read_rows(log: &Log, Wanted { from, limit }: Wanted) -> Result<Chunk, R
             if has_records && writer.len() + most_bytes(row) > limit {
                 break 'pages page.bounds;
             }
-            write_row(&mut writer, row, append_time);
+            write_row(&mut writer, row);
             writer.leader_epoch = log.partition.epochs.at(row.offset);
             (has_records, next) = (true, row.offset + 1);
         }
@@ -194,11 +196,11 @@ fn most_bytes(row: &Row) -> usize {
     AROUND_BATCH + AROUND_RECORD + row.key.len() + row.value.len() + headers.sum::<usize>()
 }
 
-fn write_row(writer: &mut BatchWriter<'_>, row: &Row, append_time: bool) {
+fn write_row(writer: &mut BatchWriter<'_>, row: &Row) {
     let headers = row.headers.iter().enumerate().map(|(index, (name, value))| {
         (name.as_bytes(), row.null_headers.binary_search(&index).is_err().then_some(&value[..]))
     });
-    let time = time_ms(append_time, row.record_timestamp_ms, row.timestamp_ms);
+    let time = Time::of(row.record_timestamp_ms, row.timestamp_ms);
     let value = (!row.deleted).then_some(&row.value[..]);
     writer.push(signed(row.offset), time, Some(&row.key[..]), value, headers);
 }

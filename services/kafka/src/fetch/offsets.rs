@@ -16,14 +16,14 @@ use tokio::time::Instant;
 
 use super::{
     CONCURRENT_CHECKS, archived,
-    batch::{lacks, time_ms},
+    batch::lacks,
     chunk::Page,
     log::{Bounds, Log, STEP_TIMEOUT, refusal, report, signed, until},
     memory::MIB,
 };
 use crate::{
     call::Call,
-    codec::stored_records,
+    codec::{Time, stored_records},
     refusal::Refusal,
     topics::{EpochEnd, NO_EPOCH},
 };
@@ -215,9 +215,7 @@ async fn offset_at(
         }
         HIGHEST => return Box::pin(search_highest(call, log, bounds)).await,
         time_ms => {
-            // A search by the time of the append covers the archive anyway.
-            if !log.partition.log_append_time
-                && archived::has_history(log, bounds).await?
+            if archived::has_history(log, bounds).await?
                 && let Some(found) = archived::search(call, log, bounds, time_ms).await?
             {
                 return Ok(Some(found));
@@ -249,7 +247,6 @@ async fn search(
     mut bounds: Bounds,
     wanted_ms: i64,
 ) -> Result<Option<Found>, Refusal> {
-    let append_time = log.partition.log_append_time;
     let mut searched = 0;
     loop {
         let _share = call.gateway.fetcher.memory.reserve(4 * MIB).await;
@@ -258,7 +255,7 @@ async fn search(
             let page = Page::read(log, searched, MIB).await?;
             let mut rows = page.rows.iter().map(|row| Found {
                 offset: row.offset,
-                time_ms: time_ms(append_time, row.record_timestamp_ms, row.timestamp_ms),
+                time_ms: Time::of(row.record_timestamp_ms, row.timestamp_ms).ms(),
             });
             if let Some(found) = rows.find(|row| row.time_ms >= wanted_ms) {
                 return Ok(Some(found));
@@ -267,10 +264,7 @@ async fn search(
             bounds = page.bounds;
             continue;
         }
-        let read = match append_time {
-            true => log.read().from_timestamp_ms(wanted_ms.unsigned_abs()),
-            false => log.read().from_record_timestamp_ms(wanted_ms),
-        };
+        let read = log.read().from_record_timestamp_ms(wanted_ms);
         let mut reader = read.max_records(1).open().await.map_err(refusal)?;
         bounds = reader.header().into();
         // A trim may have moved records out of the log since the rows were searched.
@@ -281,7 +275,7 @@ async fn search(
         let offset = batch.offsets().start;
         let record = stored_records(batch.bytes()).nth((offset - batch.first_offset()) as usize);
         let own_ms = record.unwrap_or_else(|| Err(lacks(offset)))?.timestamp_ms;
-        let time_ms = time_ms(append_time, own_ms, batch.timestamp_ms());
+        let time_ms = Time::of(own_ms, batch.timestamp_ms()).ms();
         return Ok(Some(Found { offset, time_ms }));
     }
 }

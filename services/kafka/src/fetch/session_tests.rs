@@ -128,9 +128,7 @@ impl Watched {
             epochs: Epochs::of(&LogInfo::default()),
             is_copy: false,
             table: false,
-            compacted: false,
-            max_message_bytes: 0,
-            log_append_time: false,
+            rules: Default::default(),
         };
         let level = Level::Linearizable;
         let log = Log { caller: Arc::new(caller), partition, level, takes_zstd: true };

@@ -49,7 +49,6 @@ struct Audience {
     caller: u64,
     leader_epoch: u32,
     may_lag: bool,
-    log_append_time: bool,
     takes_zstd: bool,
 }
 
@@ -60,7 +59,6 @@ impl Key {
             caller: log.caller.id,
             leader_epoch: partition.epochs.current().cast_unsigned(),
             may_lag: log.may_lag(),
-            log_append_time: partition.log_append_time,
             takes_zstd: log.takes_zstd,
         };
         Self { incarnation: partition.incarnation, log: partition.log.clone(), audience }

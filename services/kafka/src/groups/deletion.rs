@@ -154,8 +154,10 @@ async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Ve
 pub async fn keep_expiring(gateway: &Gateway, coordinator: &Coordinator) -> Infallible {
     loop {
         sleep(EXPIRY_INTERVAL).await;
+        let retention = gateway.defaults.offsets_retention();
         let abandoned = coordinator.with(|registry, time| {
-            let abandoned = registry.iter().filter(|(_, group)| group.is_abandoned(time));
+            let abandoned =
+                registry.iter().filter(|(_, group)| group.is_abandoned(time, retention));
             Ok(abandoned.map(|(name, _)| name.clone()).collect::<Vec<_>>())
         });
         for name in abandoned.into_iter().flatten() {
@@ -172,8 +174,9 @@ pub async fn keep_expiring(gateway: &Gateway, coordinator: &Coordinator) -> Infa
 async fn expire(gateway: &Gateway, coordinator: &Coordinator, name: &str) -> Answer<()> {
     let _gate = coordinator.gate(name).write().await;
     coordinator.confirm().await?;
+    let retention = gateway.defaults.offsets_retention();
     let abandoned = coordinator.with(|registry, time| {
-        let group = registry.get(name).filter(|group| group.is_abandoned(time));
+        let group = registry.get(name).filter(|group| group.is_abandoned(time, retention));
         Ok(group.map(|group| {
             let users: Vec<String> = group.owner.iter().chain(&group.committer).cloned().collect();
             (users, group.topics.clone())

@@ -15,8 +15,6 @@ pub const MAX_LOG_BYTES: usize = 16 << 20;
 /// The longest string of Kafka's older message versions.
 pub const MAX_NAME_BYTES: usize = i16::MAX as usize;
 const HOUR_MS: u64 = 3_600_000;
-/// Kafka's default for `offsets.retention.minutes`.
-const RETENTION_MS: u64 = 7 * 24 * HOUR_MS;
 /// A commit stores its group's time of use only if the stored one is older than this.
 const USE_PRECISION_MS: u64 = HOUR_MS;
 
@@ -33,9 +31,10 @@ impl Group {
         self.changed |= time.unix_ms.saturating_sub(self.used_ms) > USE_PRECISION_MS;
     }
 
-    pub fn is_abandoned(&self, time: Time) -> bool {
+    /// `retention` is the brokers' `offsets.retention.minutes`.
+    pub fn is_abandoned(&self, time: Time, retention: Duration) -> bool {
         let unused_ms = time.unix_ms.saturating_sub(self.used_ms);
-        self.is_empty() && unused_ms > RETENTION_MS + USE_PRECISION_MS
+        self.is_empty() && unused_ms > retention.as_millis() as u64 + USE_PRECISION_MS
     }
 }
 

@@ -1,4 +1,5 @@
-//! Produce and InitProducerId. One Kafka batch becomes one append.
+//! Produce and InitProducerId. One Kafka batch becomes one append, or if it is too large for that, an append for
+//! each of its *pieces*. To a window, each piece is a batch with its own sequence.
 //!
 //! | module | holds |
 //! |---|---|
@@ -6,11 +7,13 @@
 //! | `budget` | the memory and the threads for decoding, shared by all connections |
 //! | `window` | the unanswered batches of a producer in a partition: what to send again, and what to answer. No I/O |
 //! | `lane` | the task that drives a connection's windows, and sends the batches of a request together |
+//! | `outcome` | from the outcomes of a batch's pieces to that of the batch |
 //! | `ids` | producer ids and sequences |
 
 mod budget;
 mod ids;
 mod lane;
+mod outcome;
 mod request;
 mod window;
 #[cfg(test)]

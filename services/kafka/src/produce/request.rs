@@ -1,6 +1,6 @@
 //! From a Produce request to the jobs of lanes, and from their outcomes to the answer.
 
-use std::{mem, pin::pin, task::Poll, time::Duration};
+use std::{iter, mem, pin::pin, task::Poll, time::Duration};
 
 use bytes::Bytes;
 use futures::{
@@ -16,17 +16,18 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use quorate_client::{Appended, Batch};
+use quorate_client::Batch;
 use tokio::{
-    sync::{OwnedSemaphorePermit, oneshot},
+    sync::oneshot,
     time::{Instant, timeout_at},
 };
 use uuid::Uuid;
 
 use super::{
-    budget::INLINE_BYTES,
+    budget::{Admitted, INLINE_BYTES},
     ids::Sequence,
     lane::{Key, Lanes},
+    outcome::{self, Outcome, Stored, timed_out},
     refuse_transaction,
     window::{Failed, GAP_TIMEOUT, Job},
 };
@@ -67,7 +68,7 @@ struct Intake {
 /// A partition of a request.
 enum Pending {
     Refused(Refusal),
-    Queued { outcome: oneshot::Receiver<Result<Appended, Failed>>, log_append_time: bool },
+    Queued { pieces: Vec<Outcome>, log_append_time: bool },
 }
 
 /// A topic of a request.
@@ -81,7 +82,8 @@ struct PendingTopic {
 /// A batch that is ready for its lane.
 struct Prepared {
     key: Key,
-    job: Job,
+    /// One for each piece.
+    jobs: Vec<Job>,
     pending: Pending,
 }
 
@@ -116,8 +118,8 @@ impl Pipeline {
                         preparing.await
                     }
                 };
-                let pending = prepared.map(|Prepared { key, job, pending }| {
-                    jobs.push((key, job));
+                let pending = prepared.map(|Prepared { key, jobs: pieces, pending }| {
+                    jobs.extend(iter::repeat_n(key, pieces.len()).zip(pieces));
                     pending
                 });
                 partitions.push((data.index, pending.unwrap_or_else(Pending::Refused)));
@@ -148,8 +150,8 @@ impl Intake {
             Ok(partition) => self.admit(call, partition, batch).await,
             Err(refusal) => Err(refusal.clone()),
         };
-        let (content, share) = match admitted {
-            Ok((content, share)) => (Ok(content), share),
+        let (pieces, mut share) = match admitted {
+            Ok(Admitted { pieces, share }) => (Ok(pieces), share),
             Err(refusal) if topic.is_empty() => return Err(refusal),
             // Its successors must not get a sequence error, if the client is going to send it again.
             Err(refusal)
@@ -159,48 +161,64 @@ impl Intake {
             }
             Err(refusal) => return Err(refusal),
         };
-        let (log, log_append_time) = match found {
-            Ok(partition) => (partition.log, partition.log_append_time),
-            Err(_) => (topics::log_name(topic, index).into(), false),
+        let (log, incarnation, log_append_time) = match found {
+            Ok(partition) => {
+                (partition.log, partition.incarnation, partition.rules.log_append_time)
+            }
+            Err(_) => (topics::log_name(topic, index).into(), 0, false),
         };
-        let sequence =
+        let contents = match pieces {
+            Ok(pieces) => pieces.into_iter().map(|piece| Ok((piece, incarnation))).collect(),
+            Err(refusal) => vec![Err(refusal)],
+        };
+        let mut sequence =
             Sequence { epoch: header.producer_epoch as u32, first: header.base_sequence as u32 };
-        let (reply, outcome) = oneshot::channel();
-        let job = Job {
-            content,
-            sequence: producer_id.map(|_| sequence),
-            records: header.records as u32,
-            deadline,
-            reply,
-            _share: share,
-        };
-        let pending = Pending::Queued { outcome, log_append_time };
-        Ok(Prepared { key: Key { log, producer_id }, job, pending })
+        let count = contents.len();
+        let mut jobs = Vec::with_capacity(count);
+        let mut pieces = Vec::with_capacity(count);
+        for content in contents {
+            let records = match &content {
+                Ok((piece, _)) => Batch::record_count(piece),
+                Err(_) => header.records as u32,
+            };
+            let is_continued = jobs.len() + 1 < count;
+            // The last piece is answered last, so it holds the batch's whole share.
+            let permits = if is_continued { 0 } else { share.num_permits() };
+            let (reply, outcome) = oneshot::channel();
+            jobs.push(Job {
+                content,
+                sequence: producer_id.map(|_| sequence),
+                records,
+                is_continued,
+                deadline,
+                reply,
+                _share: share.split(permits).expect("the share has these permits"),
+            });
+            pieces.push(outcome);
+            sequence = sequence.after(records);
+        }
+        let pending = Pending::Queued { pieces, log_append_time };
+        Ok(Prepared { key: Key { log, producer_id }, jobs, pending })
     }
 
+    /// Checks a batch against the rules of its partition, and converts it.
     async fn admit(
         &mut self,
         call: &Call,
         partition: &Partition,
         batch: Bytes,
-    ) -> Result<((Batch, u64), OwnedSemaphorePermit), Refusal> {
-        let Partition { table, compacted, log_append_time, max_message_bytes, .. } = *partition;
-        if batch.len() > max_message_bytes {
-            let message = format!(
-                "the batch has {} bytes, over the topic's max.message.bytes = {max_message_bytes}; send smaller \
-                 batches, or raise the setting",
-                batch.len()
-            );
-            return Err(Refusal::new(ResponseError::MessageTooLarge, message));
-        }
+    ) -> Result<Admitted, Refusal> {
+        let rules =
+            Rules { table: partition.table && partition.rules.compacted, ..partition.rules };
+        rules.check_size(&batch)?;
         if self.decoded >= INLINE_BYTES {
             self.decoded = 0;
             tokio::task::yield_now().await;
         }
-        let rules = Rules { compacted, table: table && compacted, log_append_time };
         let admitted = call.gateway.producers.budget.admit(batch, rules).await;
-        self.decoded += admitted.as_ref().map_or(INLINE_BYTES, |(batch, _)| batch.bytes().len());
-        admitted.map(|(batch, share)| ((batch, partition.incarnation), share))
+        self.decoded +=
+            admitted.as_ref().map_or(INLINE_BYTES, |batch| batch.pieces[0].bytes().len());
+        admitted
     }
 }
 
@@ -249,11 +267,6 @@ async fn look_up(
     found
 }
 
-fn timed_out() -> Refusal {
-    let message = "the cluster did not answer in time; the batch may have been appended";
-    Refusal::new(ResponseError::RequestTimedOut, message)
-}
-
 async fn answer(call: Call, topics: Vec<PendingTopic>, deadline: Instant) -> ProduceResponse {
     let mut responses = Vec::with_capacity(topics.len());
     let mut messages = 0..MAX_MESSAGES;
@@ -263,22 +276,21 @@ async fn answer(call: Call, topics: Vec<PendingTopic>, deadline: Instant) -> Pro
             let answer = PartitionProduceResponse::default().with_index(index);
             let failed = match pending {
                 Pending::Refused(refusal) => Failed { refusal, forgotten: false },
-                Pending::Queued { outcome, log_append_time } => {
-                    match timeout_at(deadline, outcome).await {
-                        Ok(Ok(Ok(appended))) => {
-                            let time_ms =
-                                if log_append_time { appended.timestamp_ms as i64 } else { -1 };
-                            let answer = answer.with_base_offset(appended.first_offset as i64);
+                Pending::Queued { pieces, log_append_time } => {
+                    match outcome::of_batch(pieces, deadline).await {
+                        Ok(Stored { first_offset, timestamp_ms }) => {
+                            let time_ms = if log_append_time { timestamp_ms as i64 } else { -1 };
+                            let offset = first_offset.map_or(-1, u64::cast_signed);
+                            let answer = answer.with_base_offset(offset);
                             answers.push(answer.with_log_append_time_ms(time_ms));
                             continue;
                         }
-                        Ok(Ok(Err(failed))) => {
+                        Err(failed) => {
                             if failed.refusal.error == ResponseError::UnknownTopicOrPartition {
                                 call.gateway.topics.forget(&name);
                             }
                             failed
                         }
-                        Ok(Err(_)) | Err(_) => Failed { refusal: timed_out(), forgotten: false },
                     }
                 }
             };

@@ -39,6 +39,8 @@ pub(super) struct Job {
     /// `None` without a producer id.
     pub sequence: Option<Sequence>,
     pub records: u32,
+    /// The next job is a further piece of the same batch.
+    pub is_continued: bool,
     /// It is not sent after this time.
     pub deadline: Instant,
     pub reply: oneshot::Sender<Result<Appended, Failed>>,
@@ -279,6 +281,7 @@ impl Window {
         let refusal = if *doubtful { in_doubt(refusal) } else { refusal };
         let (error, mut doubtful) = (refusal.error, *doubtful);
         let next = job.sequence.map(|sequence| sequence.after(job.records));
+        let mut is_continued = job.is_continued;
         self.finish(Err(Failed {
             refusal,
             forgotten: retried && error == ResponseError::UnknownProducerId,
@@ -287,8 +290,11 @@ impl Window {
             self.memory = Some(Memory::Client { next, error });
             return;
         }
-        // If the later batches were appended, the client's retry of this one would come after them.
-        while let Some(later) = self.queue.front().filter(|_| error.is_retriable()) {
+        // If the later batches were appended, the client's retry of this one would come after them. The later pieces
+        // of this batch must not be appended without it in any case.
+        while let Some(later) = self.queue.front().filter(|_| error.is_retriable() || is_continued)
+        {
+            is_continued = later.job.is_continued;
             doubtful |= later.doubtful;
             let refusal = if later.doubtful { in_doubt(behind(error)) } else { behind(error) };
             self.finish(match &later.state {

@@ -92,12 +92,21 @@ struct World {
     unanswered: VecDeque<Attempt>,
     /// Attempts that were given up, and may still reach the log.
     late: Vec<Attempt>,
+    /// For the batches that are submitted.
+    is_continued: bool,
 }
 
 impl World {
     fn new(producer: Producer) -> Self {
         let (window, now) = (Window::new(producer, None), Instant::now());
-        Self { window, log: Log::default(), now, unanswered: VecDeque::new(), late: Vec::new() }
+        Self {
+            window,
+            log: Log::default(),
+            now,
+            unanswered: VecDeque::new(),
+            late: Vec::new(),
+            is_continued: false,
+        }
     }
 
     fn submit(&mut self, n: u32) -> Outcome {
@@ -112,6 +121,7 @@ impl World {
             content,
             sequence: idempotent.then_some(Sequence { epoch: 0, first: n }),
             records: 1,
+            is_continued: self.is_continued,
             deadline: self.now + TIMEOUT,
             reply,
             _share: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
@@ -333,4 +343,26 @@ fn ids_are_positive_and_age_after_a_day() {
     let (id, hour) = (ids::issue(), 1 << 43);
     assert!(id > 0 && !ids::is_old(id - 22 * hour) && ids::is_old(id - 24 * hour));
     assert_eq!(&ids::stored(0x0102).0, b"kafka\0\0\0\0\0\0\0\0\0\x01\x02");
+}
+
+#[test]
+fn no_piece_is_appended_after_a_refused_piece_of_its_batch() {
+    for producer in [Producer::Own(Own::new()), Producer::Client(ids::issue())] {
+        let mut world = World::new(producer);
+        let mut outcomes = Vec::new();
+        for (n, is_continued) in [(0, true), (1, true), (2, false)] {
+            world.is_continued = is_continued;
+            outcomes.push(world.submit(n));
+        }
+        world.advance();
+        world.unanswered.pop_front();
+        world.window.answer(Err(refused(Kind::Invalid)));
+        while let Some(attempt) = world.unanswered.pop_front() {
+            world.window.answer(world.log.append(attempt));
+        }
+        for outcome in outcomes {
+            assert!(world.outcome(outcome).is_err());
+        }
+        assert!(world.log.batches.is_empty());
+    }
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use quorate_client::topic::{self, Edit, Operation, TopicError, check_name};
 
 use super::{
-    changed,
+    changed, defaults,
     describe::{BROKER, TOPIC, unsupported},
     each::{each_once, error_of, malformed},
     topics_of,
@@ -115,15 +115,21 @@ async fn alter_each(
 async fn alter(call: &Call, change: &Change<'_>, validate_only: bool) -> Result<(), Refusal> {
     let name = match change.resource {
         (TOPIC, name) => name,
+        (BROKER, "") => return defaults::alter(call, &change.decoded()?, validate_only).await,
         (BROKER, _) => {
-            let message = "a broker's settings are fixed; change those of a topic";
+            let message = "all brokers have the same settings; change them with --entity-default, \
+                           which is the broker with the empty name";
             return Err(TopicError::InvalidSetting(message.to_owned()).into());
         }
         (other, _) => return Err(unsupported(other)),
     };
     check_name(name)?;
+    let mut change = change.decoded()?;
+    if change.replaces || change.edits.iter().any(|edit| edit.operation == Operation::Reset) {
+        defaults::current(&call.gateway).await.fill_in(&mut change);
+    }
     let topics = topics_of(call).dry_run(validate_only);
-    changed(call, name, topics.configure(name, &change.decoded()?).await)
+    changed(call, name, topics.configure(name, &change).await)
 }
 
 #[cfg(test)]

@@ -4,10 +4,7 @@ use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
-use quorate_client::topic::{
-    Topic, TopicError, check_index, check_name, log_name,
-    settings::{MAX_MESSAGE_BYTES, TIMESTAMP_TYPE},
-};
+use quorate_client::topic::{Topic, TopicError, check_index, check_name, log_name};
 use quorate_proto::{topics::Mark, v1::LogInfo};
 use tokio::{sync::OnceCell, time::Instant};
 use uuid::Uuid;
@@ -19,7 +16,7 @@ use super::{
     ids::{Directory, topic_id},
     topics_of,
 };
-use crate::{call::Call, refusal::Refusal};
+use crate::{call::Call, codec::Rules, refusal::Refusal};
 
 /// Settings that were changed through another gateway take effect here within this time.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -39,10 +36,8 @@ pub(crate) struct Partition {
     /// Another site writes the topic.
     pub is_copy: bool,
     pub table: bool,
-    /// Records need a key.
-    pub compacted: bool,
-    pub max_message_bytes: usize,
-    pub log_append_time: bool,
+    /// What the settings require of new records.
+    pub rules: Rules,
 }
 
 /// The part of a [`Topic`] that is cached.
@@ -56,7 +51,6 @@ pub(super) struct Summary {
 
 impl Summary {
     pub fn of(topic: &Topic) -> Self {
-        let settings = &topic.settings;
         let first = Partition {
             log: topic.name().into(),
             topic_id: topic_id(&topic.log),
@@ -64,9 +58,7 @@ impl Summary {
             epochs: Epochs::of(&topic.log),
             is_copy: !topic.log.mirror.is_empty(),
             table: topic.is_table(),
-            compacted: settings.compacts(),
-            max_message_bytes: usize::try_from(settings.number(MAX_MESSAGE_BYTES)).unwrap_or(0),
-            log_append_time: settings.value(TIMESTAMP_TYPE) == "LogAppendTime",
+            rules: Rules::of(&topic.settings),
         };
         Self { id: topic.id, partitions: topic.partitions.cast_signed(), first }
     }

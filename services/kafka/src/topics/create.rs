@@ -11,11 +11,13 @@ use kafka_protocol::{
         create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
     },
 };
-use quorate_client::topic::{Settings, Topic, TopicError, check_count, check_name};
+use quorate_client::topic::{Topic, TopicError, check_count, check_name};
 use uuid::Uuid;
 
 use super::{
-    changed, describe,
+    changed,
+    defaults::{self, BrokerSettings},
+    describe,
     each::{each_once, error_of, malformed},
     topics_of,
 };
@@ -29,15 +31,16 @@ pub(crate) async fn create_topics(
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let validate_only = request.validate_only;
+    let defaults = &*defaults::current(&call.gateway).await;
     let create = |asked| async move {
-        let topic = plan(asked)?;
+        let topic = plan(asked, defaults)?;
         let topics = topics_of(call).dry_run(validate_only);
         changed(call, topic.name(), topics.create(&topic).await)?;
         let id = match call.version >= IDS_SINCE && !validate_only {
             true => id_of_new(call, topic.name()).await,
             false => Uuid::nil(),
         };
-        Ok((id, topic.partitions.cast_signed(), topic.settings))
+        Ok((id, topic.partitions.cast_signed(), topic.settings.real()))
     };
     let results = each_once(&request.topics, |asked| &asked.name, create).await;
     let topics = request.topics.iter().zip(results).map(|(asked, result)| {
@@ -68,7 +71,7 @@ async fn id_of_new(call: &Call, name: &str) -> Uuid {
 }
 
 /// The topic that was asked for. The brokers of an assignment are ignored: every gateway serves every partition.
-fn plan(asked: &CreatableTopic) -> Result<Topic, Refusal> {
+fn plan(asked: &CreatableTopic, defaults: &BrokerSettings) -> Result<Topic, Refusal> {
     check_name(&asked.name)?;
     let mut assigned: Vec<_> = asked.assignments.iter().map(|to| to.partition_index).collect();
     assigned.sort_unstable();
@@ -77,7 +80,7 @@ fn plan(asked: &CreatableTopic) -> Result<Topic, Refusal> {
             let message = format!("the replication factor must be positive or -1, not {factor}");
             return Err(Refusal::new(ResponseError::InvalidReplicationFactor, message));
         }
-        (None, -1, _) => 1,
+        (None, -1, _) => defaults.partitions().cast_signed(),
         (None, count, _) => count,
         (Some(last), -1, -1) if assigned.iter().copied().eq(0..=*last) => last + 1,
         (Some(_), -1, -1) => {
@@ -92,7 +95,7 @@ fn plan(asked: &CreatableTopic) -> Result<Topic, Refusal> {
         }
     };
     let partitions = check_count(partitions.into())?;
-    let mut given = Settings::default();
+    let mut given = defaults.for_topics().clone();
     for config in &asked.configs {
         let null =
             || TopicError::InvalidSetting(format!("{:.100} needs a value", config.name.as_str()));
@@ -176,8 +179,9 @@ mod tests {
                 .with_num_partitions(count)
                 .with_replication_factor(factor)
                 .with_assignments(assigned.iter().map(assign).collect());
-            let planned =
-                plan(&asked).map(|topic| topic.partitions).map_err(|refusal| refusal.error);
+            let planned = plan(&asked, &BrokerSettings::default())
+                .map(|topic| topic.partitions)
+                .map_err(|refusal| refusal.error);
             assert_eq!(planned, expected, "{count} {factor} {assigned:?}");
         }
     }

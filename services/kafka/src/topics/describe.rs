@@ -10,9 +10,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use quorate_client::topic::settings::{self, DEFINITIONS, Kind, Settings};
+use quorate_client::topic::settings::{DEFINITIONS, Kind, Settings};
 
 use super::{
+    defaults::{self, Described},
     each::{each, error_of, malformed},
     find,
 };
@@ -21,26 +22,14 @@ use crate::{call::Call, refusal::Refusal};
 /// Kafka's numbers for the types of resources.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
 
 /// Kafka's numbers for where a value comes from.
 const FROM_TOPIC: i8 = 1;
+const FROM_ALL_BROKERS: i8 = 3;
 const FROM_DEFAULT: i8 = 5;
-
-/// A broker's names for the defaults of topics.
-const BROKER_DEFAULTS: &[(&str, &str)] = &[
-    ("compression.type", "compression.type"),
-    ("log.cleaner.delete.retention.ms", settings::DELETE_RETENTION_MS),
-    ("log.cleaner.max.compaction.lag.ms", settings::MAX_COMPACTION_LAG_MS),
-    ("log.cleaner.min.compaction.lag.ms", settings::MIN_COMPACTION_LAG_MS),
-    ("log.cleanup.policy", settings::POLICY),
-    ("log.message.timestamp.type", settings::TIMESTAMP_TYPE),
-    ("log.retention.bytes", settings::RETENTION_BYTES),
-    ("log.retention.ms", settings::RETENTION_MS),
-    ("log.roll.ms", settings::SEGMENT_MS),
-    ("log.segment.bytes", settings::SEGMENT_BYTES),
-    ("message.max.bytes", settings::MAX_MESSAGE_BYTES),
-    ("min.insync.replicas", "min.insync.replicas"),
-];
 
 pub(crate) async fn describe_configs(
     call: &Call,
@@ -79,9 +68,20 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
             let topic = find(call, name).await?;
             Ok(entries(&topic.settings_in_effect()).collect())
         }
-        // The settings that were changed for all brokers.
-        BROKER if name.is_empty() => Ok(Vec::new()),
-        BROKER => name.parse().map(broker).map_err(|_| malformed("a broker's name is its id")),
+        // Only the settings that were changed for all brokers.
+        BROKER if name.is_empty() => {
+            let mut entries = of_all_brokers(call).await;
+            entries.retain(|entry| entry.config_source == FROM_ALL_BROKERS);
+            Ok(entries)
+        }
+        BROKER => {
+            let id = name.parse().map_err(|_| malformed("a broker's name is its id"))?;
+            let mut entries = of_all_brokers(call).await;
+            entries.extend(fixed(id));
+            Ok(entries)
+        }
+        // Nothing can be set for these, so nothing differs from a default.
+        BROKER_LOGGER | CLIENT_METRICS | GROUP => Ok(Vec::new()),
         other => Err(unsupported(other)),
     }
 }
@@ -112,22 +112,24 @@ pub(super) fn entries(settings: &Settings) -> impl Iterator<Item = Entry> {
 }
 
 /// Tools read these to learn what a new topic gets.
-fn broker(id: i32) -> Vec<Entry> {
+async fn of_all_brokers(call: &Call) -> Vec<Entry> {
+    let described = |Described { name, kind, default, given }| match given {
+        Some(value) => entry(name, kind, value.into(), FROM_ALL_BROKERS),
+        None => entry(name, kind, default.into(), FROM_DEFAULT),
+    };
+    defaults::current(&call.gateway).await.describe().into_iter().map(described).collect()
+}
+
+/// A broker's settings that can't be changed.
+fn fixed(id: i32) -> [Entry; 4] {
     let number = Kind::Int(0, i32::MAX.into());
-    let own = [
-        ("auto.create.topics.enable", Kind::Boolean, "true".into()),
+    let settings = [
         ("broker.id", number, id.to_string().into()),
         ("default.replication.factor", number, "1".into()),
         ("delete.topic.enable", Kind::Boolean, "true".into()),
         ("node.id", number, id.to_string().into()),
-        ("num.partitions", number, "1".into()),
     ];
-    let defaults = DEFINITIONS.iter().filter_map(|&(setting, kind, default)| {
-        let (name, _) = BROKER_DEFAULTS.iter().find(|(_, of)| *of == setting)?;
-        Some((*name, kind, StrBytes::from(default)))
-    });
-    let fixed = |(name, kind, value)| entry(name, kind, value, FROM_DEFAULT).with_read_only(true);
-    own.into_iter().chain(defaults).map(fixed).collect()
+    settings.map(|(name, kind, value)| entry(name, kind, value, FROM_DEFAULT).with_read_only(true))
 }
 
 /// The value itself, and the default that it overrides.

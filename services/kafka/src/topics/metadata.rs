@@ -16,7 +16,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use quorate_client::{Client, Consistency, topic::Topic};
+use quorate_client::{
+    Client, Consistency,
+    topic::{Settings, Topic, TopicError},
+};
 use quorate_proto::{groups::name_groups, topics::is_topic_name};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -25,6 +28,7 @@ use super::{
     Identified,
     announced::Later,
     cache::{Summary, is_outage},
+    defaults::{self, BrokerSettings},
     each::before,
     log_name, topics_of, unknown,
 };
@@ -182,7 +186,11 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
     let topics = &call.gateway.topics;
     match topics.current(call, name).await {
         Err(refusal) if create && refusal.error == ResponseError::UnknownTopicOrPartition => {
-            match create_missing(call, name).await {
+            let defaults = defaults::current(&call.gateway).await;
+            if !defaults.creates_topics() {
+                return Err(refusal);
+            }
+            match create_missing(call, name, &defaults).await {
                 Ok(()) => topics.current(call, name).await,
                 // Clients wait for an unknown topic, but give up on one that they may not use.
                 Err(refusal) if refusal.error == ResponseError::TopicAuthorizationFailed => {
@@ -200,9 +208,17 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
     }
 }
 
-async fn create_missing(call: &Call, name: &str) -> Result<(), Refusal> {
+async fn create_missing(call: &Call, name: &str, defaults: &BrokerSettings) -> Result<(), Refusal> {
     let client = &call.caller.client;
     let topics = topics_of(call);
+    // A topic without partitions or settings is a plain log.
+    if defaults.partitions() > 1 || *defaults.for_topics() != Settings::default() {
+        let topic = Topic::new(name, defaults.partitions(), defaults.for_topics().clone());
+        return match topics.create(&topic).await {
+            Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        };
+    }
     topics.check_not_lost(name).await?;
     let topic = Topic::of(client.create_log(name, true).await?.log)?;
     if topic.deleting {

@@ -5,6 +5,7 @@
 //! | `cache` | the lookup for all other requests |
 //! | `ids`, `identify` | topic ids; the lookups between names and ids |
 //! | `metadata`, `create`, `delete`, `describe`, `alter` | the requests |
+//! | `defaults` | the settings of all brokers |
 //! | `epochs`, `announced` | leader epochs, and those that Metadata announces |
 //! | `copies` | a mirror's copies, and logs that are being restored |
 //! | `upgrade` | cleanup policies that version 0.8.0 has only stored |
@@ -15,6 +16,7 @@ mod announced;
 mod cache;
 mod copies;
 mod create;
+mod defaults;
 mod delete;
 mod describe;
 mod each;
@@ -32,6 +34,7 @@ pub(crate) use self::{
     cache::{Partition, Topics},
     copies::{describe_log, level_of},
     create::{create_partitions, create_topics},
+    defaults::{Defaults, maintain as maintain_defaults},
     delete::{delete_records, delete_topics},
     describe::describe_configs,
     epochs::{EpochEnd, Epochs, NO_EPOCH},

@@ -1,6 +1,6 @@
 //! Names, records and limits.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use kafka_protocol::ResponseError::*;
 use proptest::{prelude::*, test_runner::RngSeed};
@@ -95,7 +95,9 @@ fn a_group_is_abandoned_a_week_after_its_last_member_or_commit() {
     let mut registry = Registry::default();
     let abandoned = |registry: &Registry, day: u64| {
         let time = Time { unix_ms: day * DAY_MS, ..Time::default() };
-        registry.iter().any(|(_, group)| group.is_abandoned(time))
+        registry
+            .iter()
+            .any(|(_, group)| group.is_abandoned(time, Duration::from_millis(7 * DAY_MS)))
     };
     commits(&mut registry, 1, 0).unwrap();
     commits(&mut registry, 1, 1000).unwrap();

@@ -1,0 +1,244 @@
+//! The brokers' settings that can be changed: their names and values, and what they give a topic. No I/O.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_client::topic::{
+    Change, Edit, MAX_PARTITIONS, Operation, Settings, TopicError,
+    settings::{self, DEFINITIONS, Definition, Kind},
+};
+
+const AUTO_CREATE: &str = "auto.create.topics.enable";
+const PARTITIONS: &str = "num.partitions";
+const OFFSETS_RETENTION_MINUTES: &str = "offsets.retention.minutes";
+
+/// Those that no topic has.
+const OWN: &[Definition] = &[
+    (AUTO_CREATE, Kind::Boolean, "true"),
+    (PARTITIONS, Kind::Int(1, MAX_PARTITIONS as i64), "1"),
+    (OFFSETS_RETENTION_MINUTES, Kind::Int(1, i32::MAX as i64), "10080"),
+];
+
+/// A broker's name for the default of a topic's setting, and the topic's name for it.
+const FOR_TOPICS: &[(&str, &str)] = &[
+    ("compression.type", settings::COMPRESSION_TYPE),
+    ("log.cleaner.delete.retention.ms", settings::DELETE_RETENTION_MS),
+    ("log.cleaner.max.compaction.lag.ms", settings::MAX_COMPACTION_LAG_MS),
+    ("log.cleaner.min.compaction.lag.ms", settings::MIN_COMPACTION_LAG_MS),
+    ("log.cleanup.policy", settings::POLICY),
+    ("log.message.timestamp.after.max.ms", settings::TIMESTAMP_AFTER_MAX_MS),
+    ("log.message.timestamp.before.max.ms", settings::TIMESTAMP_BEFORE_MAX_MS),
+    ("log.message.timestamp.type", settings::TIMESTAMP_TYPE),
+    ("log.retention.bytes", settings::RETENTION_BYTES),
+    ("log.retention.ms", settings::RETENTION_MS),
+    ("log.roll.ms", settings::SEGMENT_MS),
+    ("log.segment.bytes", settings::SEGMENT_BYTES),
+    ("max.decompressed.message.bytes", settings::MAX_DECOMPRESSED_BYTES),
+    ("message.max.bytes", settings::MAX_MESSAGE_BYTES),
+    ("min.insync.replicas", "min.insync.replicas"),
+];
+
+/// A setting as DescribeConfigs reports it.
+pub(in crate::topics) struct Described {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub default: &'static str,
+    pub given: Option<String>,
+}
+
+/// The settings that were given a value for all brokers. Each value is valid.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BrokerSettings {
+    own: BTreeMap<&'static str, String>,
+    for_topics: Settings,
+}
+
+fn invalid(message: String) -> TopicError {
+    TopicError::InvalidSetting(message)
+}
+
+fn unknown(name: &str) -> TopicError {
+    let own = OWN.iter().map(|(name, ..)| *name);
+    let known: Vec<_> = own.chain(FOR_TOPICS.iter().map(|(name, _)| *name)).collect();
+    invalid(format!("the brokers' {name:.100} can't be changed; these can: {}", known.join(", ")))
+}
+
+/// The value in its usual spelling.
+fn parse_own((name, kind, _): &Definition, value: &str) -> Result<String, TopicError> {
+    let trimmed = value.trim();
+    let (parsed, expected) = match *kind {
+        Kind::Int(least, most) => {
+            let number = trimmed.parse().ok().filter(|number| (least..=most).contains(number));
+            let expected = format!("a whole number from {least} to {most}");
+            (number.map(|number: i64| number.to_string()), expected)
+        }
+        _ => {
+            let flag = trimmed.to_ascii_lowercase().parse().ok();
+            (flag.map(|flag: bool| flag.to_string()), "true or false".to_owned())
+        }
+    };
+    parsed.ok_or_else(|| invalid(format!("{name} must be {expected}, but is \"{value:.100}\"")))
+}
+
+impl BrokerSettings {
+    /// Leaves out what this release can't have stored.
+    pub(super) fn stored<'a, 'b>(stored: impl Iterator<Item = (&'a str, &'b str)>) -> Self {
+        let mut settings = Self::default();
+        for (name, value) in stored {
+            settings.edit(name, &Operation::Set(value.to_owned())).unwrap_or_default();
+        }
+        settings
+    }
+
+    /// The brokers' names of the given settings, and their values.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let own = self.own.iter().map(|(name, value)| (*name, value.as_str()));
+        let for_topics = FOR_TOPICS
+            .iter()
+            .filter_map(|(name, of_topic)| Some((*name, self.for_topics.given(of_topic)?)));
+        own.chain(for_topics)
+    }
+
+    /// Every setting, with its real value.
+    pub(in crate::topics) fn describe(&self) -> Vec<Described> {
+        let real = self.for_topics.clone().real();
+        let own = OWN.iter().map(|&(name, kind, default)| {
+            let given = self.own.get(name).cloned();
+            Described { name, kind, default, given }
+        });
+        let for_topics = DEFINITIONS.iter().filter_map(|&(setting, kind, default)| {
+            let (name, _) = FOR_TOPICS.iter().find(|(_, of_topic)| *of_topic == setting)?;
+            Some(Described { name, kind, default, given: real.given(setting).map(str::to_owned) })
+        });
+        own.chain(for_topics).collect()
+    }
+
+    /// The settings after the change.
+    pub(super) fn changed(&self, change: &Change) -> Result<Self, TopicError> {
+        let mut changed = if change.replaces { Self::default() } else { self.clone() };
+        for Edit { name, operation } in &change.edits {
+            changed.edit(name, operation)?;
+        }
+        changed.for_topics.check()?;
+        Ok(changed)
+    }
+
+    fn edit(&mut self, name: &str, operation: &Operation) -> Result<(), TopicError> {
+        if let Some((_, of_topic)) = FOR_TOPICS.iter().find(|(known, _)| *known == name) {
+            return match operation {
+                Operation::Set(value) => self.for_topics.set(of_topic, value),
+                Operation::Reset => self.for_topics.reset(of_topic),
+                Operation::Append(items) => self.for_topics.append(of_topic, items),
+                Operation::Subtract(items) => self.for_topics.subtract(of_topic, items),
+            };
+        }
+        let definition = OWN.iter().find(|(known, ..)| *known == name);
+        let definition = definition.ok_or_else(|| unknown(name))?;
+        match operation {
+            Operation::Set(value) => self.own.insert(definition.0, parse_own(definition, value)?),
+            Operation::Reset => self.own.remove(name),
+            Operation::Append(_) | Operation::Subtract(_) => {
+                let message = format!("{name} is not a list, so it can only be set or deleted");
+                return Err(invalid(message));
+            }
+        };
+        Ok(())
+    }
+
+    fn own_value<T: std::str::FromStr>(&self, name: &str) -> T {
+        let (.., default) = OWN.iter().find(|(known, ..)| *known == name).expect("it is defined");
+        let value = self.own.get(name).map_or(*default, String::as_str);
+        value.parse().ok().expect("values are checked when they are set")
+    }
+
+    pub fn creates_topics(&self) -> bool {
+        self.own_value(AUTO_CREATE)
+    }
+
+    pub fn partitions(&self) -> u32 {
+        self.own_value(PARTITIONS)
+    }
+
+    pub fn offsets_retention(&self) -> Duration {
+        Duration::from_secs(60 * self.own_value::<u64>(OFFSETS_RETENTION_MINUTES))
+    }
+
+    /// The settings with which a new topic begins.
+    pub fn for_topics(&self) -> &Settings {
+        &self.for_topics
+    }
+
+    /// Makes a change of a topic give these defaults to the settings that it resets.
+    pub fn fill_in(&self, change: &mut Change) {
+        let set = |value: &str| Operation::Set(value.to_owned());
+        for edit in change.edits.iter_mut().filter(|edit| edit.operation == Operation::Reset) {
+            if let Some(value) = self.for_topics.given(&edit.name) {
+                edit.operation = set(value);
+            }
+        }
+        if change.replaces {
+            let edit =
+                |(name, value): (&str, &str)| Edit { name: name.into(), operation: set(value) };
+            let mut edits: Vec<_> = self.for_topics.iter().map(edit).collect();
+            edits.append(&mut change.edits);
+            change.edits = edits;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, sample::select, test_runner::RngSeed};
+
+    use super::*;
+
+    fn with(name: &str, value: &str) -> Result<BrokerSettings, TopicError> {
+        let edit = Edit { name: name.to_owned(), operation: Operation::Set(value.to_owned()) };
+        BrokerSettings::default().changed(&Change { replaces: false, edits: vec![edit] })
+    }
+
+    fn names() -> Vec<&'static str> {
+        BrokerSettings::default().describe().iter().map(|setting| setting.name).collect()
+    }
+
+    #[test]
+    fn every_setting_is_described_and_accepts_its_default() {
+        assert_eq!(names().len(), OWN.len() + FOR_TOPICS.len());
+        for Described { name, default, .. } in BrokerSettings::default().describe() {
+            assert_eq!(with(name, default).unwrap().iter().collect::<Vec<_>>(), [(name, default)]);
+        }
+    }
+
+    #[test]
+    fn values_are_checked() {
+        assert_eq!(with(PARTITIONS, " +12").unwrap().partitions(), 12);
+        assert!(!with(AUTO_CREATE, "FALSE").unwrap().creates_topics());
+        let retention = with(OFFSETS_RETENTION_MINUTES, "2").unwrap().offsets_retention();
+        assert_eq!(retention, Duration::from_secs(120));
+        for (name, value, words) in [
+            (PARTITIONS, "10001", "from 1 to 10000"),
+            (AUTO_CREATE, "yes", "true or false"),
+            ("log.retention.ms", "-2", "a whole number"),
+            ("log.retention.hours", "1", "log.retention.ms"),
+        ] {
+            let message = with(name, value).unwrap_err().to_string();
+            assert!(message.contains(words), "{message}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn whatever_is_accepted_reads_back_unchanged_and_can_be_used(
+            name in select(names()),
+            value in " ?[-+]?[0-9]{0,20}|(?i:true|false)|((compact|delete| ),?){0,3}|\\PC{0,20}",
+        ) {
+            let settings = with(name, &value).unwrap_or_default();
+            let stored = BrokerSettings::stored(settings.iter());
+            prop_assert_eq!(&stored, &settings);
+            prop_assert!((1..=MAX_PARTITIONS).contains(&settings.partitions()));
+            prop_assert!(settings.offsets_retention() >= Duration::from_secs(60));
+            prop_assert!(settings.creates_topics() || name == AUTO_CREATE);
+        }
+    }
+}
