@@ -29,6 +29,41 @@ fn issue(cluster: &Cluster, file: &Path) -> String {
 }
 
 #[test]
+fn a_viewer_sees_records_and_lag_but_cannot_empty_a_queue() {
+    let cluster = Cluster::secured();
+    let token = cluster.path("token");
+    cluster.ok(&["log", "create", "jobs"]);
+    assert!(cluster.quorate_with(&["append", "jobs"], b"a\nb\n").status.success());
+    cluster.ok(&["cursor", "move", "jobs", "work", "--to", "oldest"]);
+    let added = cluster.ok(&["access", "add", "billing", "--allow", "access,view:*"]);
+    assert_eq!(added, "billing may view,access:*\n");
+    issue(&cluster, &token);
+    let shown = |args: &[&str]| {
+        let output = with_token(&cluster, &token, args);
+        assert!(output.status.success(), "{args:?}: {output:?}");
+        text(&output.stdout)
+    };
+    assert_eq!(shown(&["read", "jobs"]), "a\nb\n");
+    assert!(shown(&["log", "list"]).contains("jobs"));
+    assert!(shown(&["cursor", "list", "jobs"]).contains("work"));
+
+    for line in [
+        "consume jobs --cursor work",
+        "consume jobs --cursor other",
+        "cursor move jobs work --to end",
+        "access add helper --allow read:jobs",
+    ] {
+        refused(&cluster, &token, &line.split(' ').collect::<Vec<_>>());
+    }
+    assert_eq!(cluster.json(&["cursor", "show", "jobs", "work"])["offset"], 0);
+    assert!(!cluster.ok(&["cursor", "list", "jobs"]).contains("other"));
+
+    shown(&["access", "add", "helper", "--allow", "view:jobs"]);
+    cluster.ok(&["access", "add", "worker", "--allow", "read:jobs"]);
+    assert_eq!(cluster.ok(&["access", "explain", "worker", "view", "jobs"]), "yes: read:jobs\n");
+}
+
+#[test]
 fn from_certificates_to_principals_to_tokens_to_revocation() {
     let mut cluster = Cluster::secured();
     let token = cluster.path("token");

@@ -12,11 +12,16 @@ fn a_copy_carries_tokens_and_revocations_and_revives_nothing() {
     run(&eu, "access add shop --allow read:* --stored-bytes 1GiB\naccess add boss --allow admin");
     let [first, second, third, boss] =
         ["shop", "shop", "shop", "boss"].map(|p| Token::issue(&eu, p));
+    run(&eu, "access add viewer --allow view:orders");
     let copy = ["access", "copy", "--from", &eu.profile];
     us.ok(&[&copy[..], &["--dry-run"]].concat());
     assert!(!first.works_at(&us));
     assert_eq!(answer(&us, &copy, 0)["changes"][0]["change"], "added");
     assert!(first.works_at(&us) && !boss.works_at(&us));
+    assert_eq!(
+        us.json(&["access", "show", "viewer"])["rules"][0]["actions"].to_string(),
+        r#"["view"]"#
+    );
     assert!(us.ok(&["read", "_quorate/audit"]).contains("\"cluster_id\":\"ac5d9f0e"));
 
     run(&eu, &format!("access revoke shop --token {}\naccess add shop --stored-bytes 0", first.id));
@@ -78,7 +83,7 @@ fn a_switch_is_refused_until_an_application_may_write_at_the_mirror() {
 fn a_restore_adds_the_archives_latest_principals_only_on_request() {
     let [old, new] = ['a', 'b'].map(secured);
     append(&old, "orders", "1\n");
-    run(&old, "access add shop --allow read:*");
+    run(&old, "access add shop --allow read:*\naccess add monitor --allow view:orders");
     let [kept, leaked] = ["shop"; 2].map(|name| Token::issue(&old, name));
     let archive = old.path("archive").display().to_string();
     let backup = format!("archive run --once --tokens --to {archive}");
@@ -88,6 +93,10 @@ fn a_restore_adds_the_archives_latest_principals_only_on_request() {
     assert!(!kept.works_at(&new));
     run(&new, &format!("{restore} --principals --round 1"));
     assert!(kept.works_at(&new) && !leaked.works_at(&new));
+    assert_eq!(
+        new.json(&["access", "show", "monitor"])["rules"][0]["actions"].to_string(),
+        r#"["view"]"#
+    );
     run(&new, &format!("access revoke shop\n{restore} --principals --prefix again/"));
     assert!(!kept.works_at(&new));
 }

@@ -42,6 +42,29 @@ fn callers_act_with_their_own_tokens() {
 }
 
 #[test]
+fn a_viewer_gets_records_and_cursors_but_no_claim() {
+    let cluster = Cluster::secured();
+    cluster.ok(&["log", "create", "l"]);
+    cluster.ok(&["cursor", "move", "l", "c", "--to", "oldest"]);
+    cluster.ok(&["access", "add", "monitor", "--allow", "view:l"]);
+    let shown = format!("Bearer {}", cluster.ok(&["access", "token", "monitor"]).trim());
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.post("l", "text/plain", "a").with(200);
+    for (method, path, body, status) in [
+        ("GET", "", "", 200),
+        ("GET", "/records", "", 200),
+        ("GET", "/cursors", "", 200),
+        ("POST", "/cursors/c/claims", "{}", 403),
+        ("PUT", "/cursors/c", r#"{"to": "end"}"#, 403),
+        ("DELETE", "/cursors/c", "", 403),
+    ] {
+        let path = format!("/v1/logs/l{path}");
+        let answer = gateway.send(method, &path, &[("authorization", &shown)], body.as_bytes());
+        assert_eq!(answer.status, status, "{method} {path}");
+    }
+}
+
+#[test]
 fn under_any_name_a_read_needs_a_token_that_the_cluster_checks() {
     let read = |gateway: &Gateway, token: &str| {
         let headers = [("host", "gateway.logs.svc"), ("authorization", token)];

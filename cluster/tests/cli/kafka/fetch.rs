@@ -458,6 +458,10 @@ fn records_reach_only_callers_that_may_read_them() {
     }
     assert_eq!(list(&mut writer, "t", 0), Err(refused.code()));
 
+    let mut viewer = connect("viewer", "view:t");
+    assert_eq!(offsets(&fetch(&mut viewer, &soon(0))[0]), [0]);
+    assert_eq!(list(&mut viewer, "t", LATEST), Ok((2, -1)));
+
     let mut idle = connect("reader", "read:t");
     idle.send(12, &waiting("t", &[2], LONG_WAIT_MS));
     assert_eq!(offsets(&fetch(&mut reader, &soon(0))[0]), [0]);
