@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# The fault suite with franz-go as its client: one run that must be valid, and one with a careless client that must not.
-# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the first run.
+# The fault suite with franz-go as its client: a run for each group protocol and one with transactions, which must be
+# valid, and one with a careless client, which must not.
+# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the valid runs.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
@@ -13,15 +14,22 @@ go -C "$client" vet .
 go -C "$client" test .
 
 store=$(mktemp -d -p "$BIN_DIR")  # on a real disk
-run() { "$BIN_DIR/jepsen" test --backend process --store "$store" --sdk "$@" >"$store/$1.txt" 2>&1; }
+# run NAME OPTION...
+run() { "$BIN_DIR/jepsen" test --backend process --store "$store" "${@:2}" >"$store/$1.txt" 2>&1; }
 failed() { cat "$store/$1.txt"; die "$2: see above, and $store"; }
 
-run kafka --nemesis kill,pause,partition,reply-loss --time-limit 60 --nemesis-interval 7 "$@" ||
-  failed kafka 'franz-go under faults'
-good "$(grep '^the Kafka clients had' "$store/kafka.txt")"
+for sdk in kafka kafka-kip848; do
+  run "$sdk" --sdk "$sdk" --nemesis kill,pause,partition,reply-loss --time-limit 60 --nemesis-interval 7 "$@" ||
+    failed "$sdk" "--sdk $sdk under faults"
+  good "$sdk: $(grep '^the Kafka clients had' "$store/$sdk.txt")"
+done
+
+run transactions --workload transactions --install secured --groups 2 --nemesis kill,pause --operations split \
+  --rate 30 --time-limit 60 "$@" || failed transactions 'transactions under faults'
+good "$(grep '^the transactions of' "$store/transactions.txt")"
 
 # The nodes have no faults here, so this also shows that those of the gateways lose answers.
-run careless-kafka --nemesis none --time-limit 30 || true
+run careless-kafka --sdk careless-kafka --nemesis none --time-limit 30 || true
 for anomaly in duplicate-record read-gap; do
   grep -q "$anomaly" "$store/careless-kafka.txt" || failed careless-kafka "a careless client shows no $anomaly"
 done

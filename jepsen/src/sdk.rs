@@ -10,10 +10,10 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum;
 use quorate_local::{Process, program};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{
@@ -55,7 +55,9 @@ pub enum Sdk {
     Careless,
     /// franz-go, through Kafka gateways that are killed and paused, with a consumer group.
     Kafka,
-    /// The same without idempotence, and with wrong commits, so the run is invalid.
+    /// The same with a consumer group of KIP-848 (group.protocol=consumer).
+    KafkaKip848,
+    /// As kafka, but without idempotence, and with wrong commits, so the run is invalid.
     CarelessKafka,
 }
 
@@ -63,7 +65,7 @@ impl Sdk {
     /// Whether it speaks Kafka's protocol.
     #[must_use]
     pub fn is_kafka(self) -> bool {
-        matches!(self, Self::Kafka | Self::CarelessKafka)
+        matches!(self, Self::Kafka | Self::KafkaKip848 | Self::CarelessKafka)
     }
 
     /// What its clients need of the run.
@@ -126,7 +128,7 @@ impl Runner {
         Self { sdk: Sdk::Rust, command, _folder: None, variables, has_one_address: true }
     }
 
-    /// The Kafka client of the workload `application`.
+    /// The Kafka client of the workloads `application` and `transactions`.
     pub fn of_application() -> Result<Self> {
         Ok(Self {
             sdk: Sdk::Kafka,
@@ -256,6 +258,14 @@ pub struct Polled {
     pub records: Vec<String>,
 }
 
+/// The value in an answer of the Kafka client, or its error.
+pub fn result_of<T: DeserializeOwned>(command: &Value, mut answer: Value) -> Result<T> {
+    if let Some(error) = answer.get("error") {
+        bail!("{} {}: {}", command["do"], command["log"], error["kind"]);
+    }
+    serde_json::from_value(answer["ok"].take()).with_context(|| format!("the answer to {command}"))
+}
+
 /// A running client, which is killed when this is dropped.
 #[derive(Debug)]
 pub struct Client {
@@ -283,6 +293,11 @@ impl Client {
             fields.retain(|name, value| name != "gaps" || value[0] != Value::Null);
         }
         Said::deserialize(&answer).with_context(|| format!("the answer {answer}"))
+    }
+
+    /// As [`Client::ask`], for the Kafka client's commands that return a value or an error.
+    pub async fn result<T: DeserializeOwned>(&mut self, command: &Value) -> Result<T> {
+        result_of(command, self.exchange(command).await?)
     }
 
     /// As [`Client::ask`], for an answer of any form.

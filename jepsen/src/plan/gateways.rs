@@ -10,6 +10,7 @@ use crate::{
     nemesis::{fault::Fault, target::Target},
     operations::Course,
     sdk::Sdk,
+    workload::kinds::Workload,
     world::{kafka::GATEWAYS, topology::Service},
 };
 
@@ -18,13 +19,15 @@ use crate::{
 const LENGTHS_MS: [u64; 3] = [200, 9_000, 2_000];
 
 impl Plan {
-    /// Adds what `--sdk kafka` implies: gateways, and kills and pauses of them until the time limit.
-    /// A schedule that has both already stays as it is.
+    /// Adds what `--sdk kafka` and the workload `transactions` imply: gateways, and kills and pauses
+    /// of them until the time limit. A schedule that has both already stays as it is.
     #[must_use]
     pub fn with_gateway_faults(mut self) -> Self {
-        if !self.clients.sdk.is_some_and(Sdk::is_kafka) {
+        let has_transactions = self.clients.workload.contains(&Workload::Transactions);
+        if !has_transactions && !self.clients.sdk.is_some_and(Sdk::is_kafka) {
             return self;
         }
+        self.topology.kafka_transactions |= has_transactions;
         if !self.topology.has(Service::Kafka) {
             self.topology.services.push(Service::Kafka);
         }
@@ -87,5 +90,16 @@ mod tests {
         assert_eq!(whole.schedule.kinds(), [Kind::KillService, Kind::PauseService]);
         assert_eq!(whole.clone().with_gateway_faults(), whole);
         assert_eq!(plan(Sdk::Go).with_gateway_faults(), plan(Sdk::Go));
+    }
+
+    #[test]
+    fn transactions_get_gateways_that_accept_them_at_one_site() {
+        let bare = Plan { clients: Clients::of(&[Workload::Transactions], 60), ..plan(Sdk::Go) };
+        assert!(bare.check().is_err());
+        let mut whole = bare.with_gateway_faults();
+        whole.check().unwrap();
+        assert_eq!(whole.schedule.kinds(), [Kind::KillService, Kind::PauseService]);
+        whole.topology.sites = 2;
+        assert!(whole.check().is_err());
     }
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use self::schedule::Schedule;
 use crate::{
     operations::Course,
-    workload::kinds::Clients,
+    workload::kinds::{Clients, Workload},
     world::{
         needs::Need,
         topology::{Install, Service, Topology},
@@ -107,6 +107,16 @@ impl Plan {
         }
         if topology.follow && (topology.sites < 2 || !topology.has(Service::Kafka)) {
             reasons.insert("--follow needs --sites 2 and --services kafka".to_owned());
+        }
+        if self.clients.workload.contains(&Workload::Transactions) {
+            if topology.sites > 1 {
+                reasons.insert("the workload transactions knows only one site".to_owned());
+            }
+            if !topology.kafka_transactions {
+                reasons.insert(
+                    "the workload transactions needs kafka_transactions in the topology".to_owned(),
+                );
+            }
         }
         reasons.extend(archive::conflicts(self));
         let needs = self.needs();

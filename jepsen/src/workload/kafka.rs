@@ -12,13 +12,14 @@ use quorate_jepsen_core::{
     ids::{Offset, Process, RecordId},
     op::{Answer, Call},
 };
+use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::{Client, through_sdk::batch};
 use crate::{
     finding::Unhealthy,
-    sdk::{self, Said},
+    sdk::{self, Said, Sdk},
     wait::TIMEOUT,
 };
 
@@ -27,6 +28,31 @@ pub const PARTITIONS: [&str; 6] = ["topic", "topic/1", "topic/2", "topic/3", "to
 
 /// Less than a large batch of random letters with any codec, so that the gateway refuses each of those.
 const MAX_MESSAGE_BYTES: usize = 10 << 10;
+
+/// How the members of a group get their partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Protocol {
+    Classic,
+    /// KIP-848.
+    Consumer,
+}
+
+impl Protocol {
+    pub(super) const ALL: [Self; 2] = [Self::Classic, Self::Consumer];
+
+    /// Its value of Kafka's setting `group.protocol`.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+        }
+    }
+
+    pub(super) fn of(sdk: Sdk) -> Self {
+        if sdk == Sdk::KafkaKip848 { Self::Consumer } else { Self::Classic }
+    }
+}
 
 /// The consumer group, while it runs.
 #[derive(Debug)]
@@ -48,13 +74,14 @@ impl Kafka {
     }
 
     /// Lets `sdk` run the members of the group.
-    pub(super) fn start(client: Client, sdk: sdk::Client) -> Self {
+    pub(super) fn start(client: Client, sdk: sdk::Client, protocol: Protocol) -> Self {
         let mut kafka = Self { group: JoinSet::new() };
         let recorder = client.recorder.clone();
         // After a handover, a new group reads everything again. The workload `application` checks
         // that a group can continue.
         let name = format!("group-{}", recorder.process());
-        let mut group = Group { name, client, sdk, members: HashMap::new(), seen: BTreeSet::new() };
+        let mut group =
+            Group { name, protocol, client, sdk, members: HashMap::new(), seen: BTreeSet::new() };
         kafka.group.spawn(recorder.noting_failure(async move {
             while !group.client.stopped() {
                 group.poll().await?;
@@ -84,6 +111,7 @@ impl Kafka {
 #[derive(Debug)]
 struct Group {
     name: String,
+    protocol: Protocol,
     client: Client,
     sdk: sdk::Client,
     members: HashMap<u32, Process>,
@@ -96,7 +124,12 @@ impl Group {
         let recorder = &self.client.recorder;
         let asked = recorder.moment();
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let consume = json!({"do": "consume", "log": PARTITIONS[0], "group": self.name});
+        let consume = json!({
+            "do": "consume",
+            "log": PARTITIONS[0],
+            "group": self.name,
+            "protocol": self.protocol.name(),
+        });
         let said = self.sdk.ask(&consume).await?;
         let Said::Polled(all) = said else { bail!("this is no answer of a group: {said:?}") };
         for polled in all {

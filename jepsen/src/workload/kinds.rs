@@ -108,6 +108,8 @@ pub enum Workload {
     Application,
     /// A topic that is written by key, and workers that share its partitions, stop and die.
     Keys,
+    /// Kafka groups that copy a topic in transactions, with workers that abort, crash and get fenced.
+    Transactions,
 }
 
 impl Workload {
@@ -123,7 +125,7 @@ impl Workload {
         match self {
             Self::Archive => &[Need::Service(Service::Archiver)],
             Self::Sites => &[Need::Service(Service::Mirror)],
-            Self::Application => &[Need::Service(Service::Kafka)],
+            Self::Application | Self::Transactions => &[Need::Service(Service::Kafka)],
             _ => &[],
         }
     }
@@ -156,7 +158,9 @@ impl Workload {
             Self::Sites => return None,
             Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
             // These run next to their own clients, because the checks of every run watch appends.
-            Self::Application | Self::Keys => Mix { producers: 3, readers: 1, ..none },
+            Self::Application | Self::Keys | Self::Transactions => {
+                Mix { producers: 3, readers: 1, ..none }
+            }
             Self::Idempotent => Mix { producers: writers, ..none },
             Self::ExpectedOffset => Mix { plain: writers, expect_one_in: 1, ..none },
             Self::Fencing => Mix { fenced: writers, ..none },

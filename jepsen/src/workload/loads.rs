@@ -18,6 +18,7 @@ use super::{
     keys::KeysLoad,
     kinds::{Clients, Workload},
     sites::{self, SitesLoad},
+    transactions::TransactionsLoad,
 };
 use crate::{sdk::Runner, wait::progress, world::World};
 
@@ -70,6 +71,7 @@ pub struct Loads {
     direct: Mutex<Option<DirectLoad>>,
     keys: Mutex<Option<KeysLoad>>,
     sites: Mutex<Option<SitesLoad>>,
+    transactions: Mutex<Option<TransactionsLoad>>,
 }
 
 impl Loads {
@@ -87,6 +89,10 @@ impl Loads {
         let mut keys = None;
         if clients.workload.contains(&Workload::Keys) {
             keys = Some(KeysLoad::start(world, 0).await?);
+        }
+        let mut transactions = None;
+        if clients.workload.contains(&Workload::Transactions) {
+            transactions = Some(TransactionsLoad::start(world).await?);
         }
         let mut logs = Vec::new();
         let mut direct = None;
@@ -137,6 +143,7 @@ impl Loads {
             direct: Mutex::new(direct),
             keys: Mutex::new(keys),
             sites: Mutex::new(sites),
+            transactions: Mutex::new(transactions),
         })
     }
 
@@ -152,6 +159,9 @@ impl Loads {
         }
         if let Some(keys) = &*self.keys.lock().await {
             keys.until_served().await?;
+        }
+        if let Some(transactions) = &*self.transactions.lock().await {
+            transactions.until_served().await?;
         }
         if self.direct.lock().await.is_some() || self.archive.lock().await.is_some() {
             progress(&world.recorder, 5).await?;
@@ -264,6 +274,9 @@ impl Loads {
         }
         if let Some(keys) = self.keys.lock().await.take() {
             keys.stop().await?;
+        }
+        if let Some(transactions) = self.transactions.lock().await.take() {
+            transactions.stop().await?;
         }
         if let Some(sites) = self.sites.lock().await.take() {
             sites.stop(world).await?;

@@ -32,6 +32,7 @@ mod recreated;
 pub mod sites;
 mod table;
 mod through_sdk;
+mod transactions;
 mod workers;
 mod writers;
 

@@ -13,7 +13,10 @@ use quorate_local::Process;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::{Client, Mix, PARTITIONS, SHARED, kafka::Kafka};
+use super::{
+    Client, Mix, PARTITIONS, SHARED,
+    kafka::{Kafka, Protocol},
+};
 use crate::{
     sdk::{self, Runner, Said},
     world::endpoints::Endpoints,
@@ -65,7 +68,7 @@ impl ThroughSdk {
             ensure!(answer == Said::Records(Vec::new()), "an empty log is read as {answer:?}");
         }
         let group = sdks.pop_if(|_| mix.is_kafka());
-        let kafka = group.map(|sdk| Kafka::start(client(count), sdk));
+        let kafka = group.map(|sdk| Kafka::start(client(count), sdk, Protocol::of(runner.sdk())));
         let mut clients = JoinSet::new();
         for (number, sdk) in sdks.into_iter().enumerate() {
             // One partition each, so that a gateway's fault doesn't hold up the clients of the other gateways.

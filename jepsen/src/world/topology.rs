@@ -66,6 +66,9 @@ pub struct Topology {
     /// Services, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub services: Vec<Service>,
+    /// The Kafka gateways accept transactions.
+    #[arg(skip)]
+    pub kafka_transactions: bool,
     /// How the archiver works, if it runs.
     #[arg(skip)]
     pub archiving: Archiving,
@@ -90,6 +93,7 @@ impl Default for Topology {
             sites: 1,
             follow: false,
             services: Vec::new(),
+            kafka_transactions: false,
             archiving: Archiving::default(),
             set: Vec::new(),
             small_disks: false,

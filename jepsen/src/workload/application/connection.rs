@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::Result;
 use quorate_client::{Client, Record};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -80,13 +80,9 @@ impl Connection {
             Some(kafka) => kafka,
             None => self.runner.client(&[], &self.dir)?,
         };
-        let mut answer = kafka.exchange(&command).await?;
+        let answer = kafka.exchange(&command).await?;
         self.kafka = Some(kafka);
-        if let Some(error) = answer.get("error") {
-            bail!("{} {}: {}", command["do"], command["log"], error["kind"]);
-        }
-        serde_json::from_value(answer["ok"].take())
-            .with_context(|| format!("the answer to {command}"))
+        sdk::result_of(&command, answer)
     }
 
     /// Repeats the request until the topic exists.

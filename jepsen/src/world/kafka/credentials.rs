@@ -9,7 +9,8 @@ use crate::world::{cluster::Cluster, commands};
 
 /// The principal of the gateways.
 const GATEWAY: &str = "kafka";
-const GATEWAY_RULES: [&str; 2] = ["read,append,create,fence,trim,configure:_kafka/*", "delegate"];
+const GATEWAY_RULES: [&str; 2] =
+    ["read,append,create,delete,fence,trim,configure:_kafka/*", "delegate"];
 
 /// The principal of Kafka's clients.
 pub(super) const CLIENT: &str = "kafka-client";

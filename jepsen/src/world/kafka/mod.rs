@@ -69,7 +69,9 @@ impl World {
             profiles.push(gateways.issue_profile(&self.site(*site)).await?);
         }
         for (id, machine) in (1..).zip(&gateways.machines) {
-            machine.install(&gateways.command(id, machine, &profiles)?);
+            let mut command = gateways.command(id, machine, &profiles)?;
+            command.args(self.topology.kafka_transactions.then_some("--kafka-transactions"));
+            machine.install(&command);
             machine.start()?;
             // Each site is the first one of some gateway.
             profiles.rotate_left(1);
@@ -148,6 +150,8 @@ impl Gateways {
         let advertised = self.site.rack.advertised(machine.number, Port::Client).to_string();
         let mut command = self.site.cli(&["gateway", "--broker-id", &id.to_string()])?;
         command.args(["--kafka", &listening, "--advertise", &advertised]);
+        // For KIP-848, the same session as the suite's classic members ask for.
+        command.args(["--kafka-session-timeout", "6s"]);
         command.env("QUORATE_PROFILE", &profiles[0]);
         for other in &profiles[1..] {
             command.arg("--other-site").arg(other);

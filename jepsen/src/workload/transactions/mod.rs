@@ -1,0 +1,227 @@
+//! Two Kafka groups, one for each group protocol, copy a topic to two others in transactions. Their workers abort,
+//! crash and get fenced, while readers follow the output with the Rust SDK and through the gateways.
+//!
+//! - `scene`: the topics, their feeder and their readers.
+//! - `worker`: a worker, and the ways in which it ends.
+//! - `evidence`: what they have sent and seen.
+//! - `checker`: the rules.
+
+mod checker;
+#[cfg(test)]
+mod checker_tests;
+mod evidence;
+mod scene;
+mod worker;
+
+use std::sync::{Arc, atomic::Ordering};
+
+use anyhow::{Context as _, Result, ensure};
+use quorate_client::topic::{Settings, Topic, TopicError, log_name};
+use quorate_jepsen_core::history::Event;
+use tokio::task::JoinSet;
+
+use self::{
+    checker::Checker,
+    evidence::{Evidence, Outcome},
+    scene::{INPUT, OUTPUTS, PARTITIONS, Scene, output_logs},
+    worker::Worker,
+};
+use super::kafka::Protocol;
+use crate::{
+    finding::Finding,
+    record::Recorder,
+    sdk::Runner,
+    wait::{TIMEOUT, until_slowly},
+    world::World,
+};
+
+/// For each group.
+const WORKERS: usize = 2;
+
+/// The names of the cursors with which gateways publish transactions begin with this.
+const CURSOR_PREFIX: &str = "_progress.txn.";
+
+/// The running clients, which are killed when this is dropped.
+#[derive(Debug)]
+pub(super) struct TransactionsLoad {
+    scene: Arc<Scene>,
+    recorder: Recorder,
+    feeder: JoinSet<Result<()>>,
+    /// The workers and the readers, which end only if they fail.
+    clients: JoinSet<Result<()>>,
+}
+
+impl TransactionsLoad {
+    /// Creates the topics, and starts the clients.
+    pub(super) async fn start(world: &World) -> Result<Self> {
+        let scene = Arc::new(Scene {
+            client: world.site(0).client()?,
+            runner: Runner::of_application()?.at(world, 0),
+            dir: world.dir.clone(),
+            evidence: Default::default(),
+            last_error: Default::default(),
+            is_ending: Default::default(),
+        });
+        let recorder = world.recorder.clone();
+        let mut load = Self {
+            scene: scene.clone(),
+            recorder,
+            feeder: JoinSet::new(),
+            clients: JoinSet::new(),
+        };
+        load.insist("creating the topics", async || load.create().await).await?;
+        let seed = world.seed.fork("transactions");
+        load.feeder.spawn(scene.clone().feed(seed.fork("feeder")));
+        for group in Protocol::ALL {
+            for number in 0..WORKERS {
+                let seed = seed.fork(&format!("{} {number}", group.name()));
+                load.spawn(Worker::new(scene.clone(), group, number, seed).work());
+            }
+        }
+        load.spawn(scene.clone().read_natively());
+        load.spawn(scene.clone().read_with_kafka());
+        load.spawn(scene.watch_offsets(seed.fork("offsets")));
+        Ok(load)
+    }
+
+    fn spawn(&mut self, client: impl Future<Output = Result<()>> + Send + 'static) {
+        self.clients.spawn(self.recorder.clone().noting_failure(client));
+    }
+
+    async fn create(&self) -> Result<()> {
+        for name in OUTPUTS.into_iter().chain([INPUT]) {
+            let topic = Topic::new(name, PARTITIONS, Settings::default());
+            match self.scene.client.topics().create(&topic).await {
+                Ok(_) | Err(TopicError::Exists(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sessions and transactions have to expire after a fault, so this waits for twice the usual time.
+    async fn insist<T>(&self, what: &str, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        until_slowly(what, 2 * TIMEOUT, attempt).await.map_err(|why| {
+            let what = format!("{why:#}; a client's last error: {}", self.scene.last_error.lock());
+            Finding { name: "txn-stalled", what }.into()
+        })
+    }
+
+    fn count(&self, group: Protocol, outcome: Outcome) -> usize {
+        let evidence = self.scene.evidence.lock();
+        evidence
+            .transactions
+            .iter()
+            .filter(|own| own.group == group && own.outcome == outcome)
+            .count()
+    }
+
+    /// Waits until each group has committed another transaction.
+    pub(super) async fn until_served(&self) -> Result<()> {
+        let before = Protocol::ALL.map(|group| (group, self.count(group, Outcome::Committed)));
+        let has_progressed = async || {
+            for (group, before) in before {
+                let has_committed = self.count(group, Outcome::Committed) > before;
+                ensure!(has_committed, "the {} group commits nothing", group.name());
+            }
+            Ok(())
+        };
+        self.insist("transactions", has_progressed).await
+    }
+
+    /// Ends the input, lets the workers do what is left, and checks everything.
+    pub(super) async fn stop(mut self) -> Result<()> {
+        self.scene.is_ending.store(true, Ordering::Relaxed);
+        self.feeder.join_next().await.expect("it was spawned").context("the feeder panicked")??;
+        let drained = self.insist("the last input", async || self.check_drained().await).await;
+        let failed = self.clients.try_join_next();
+        self.clients.shutdown().await;
+        let mut evidence = self.scene.evidence.lock().clone();
+        if drained.is_ok() {
+            evidence.cursors_left = self.wait_for_cursors().await?;
+        }
+        self.insist("reading the output", async || self.complete(&mut evidence).await).await?;
+        let seen = serde_json::json!({ "transactions": evidence });
+        self.recorder.add(Event::Application { at: self.recorder.moment(), site: 0, seen });
+
+        let checker = Checker::new(&evidence);
+        checker.check_always()?;
+        failed.transpose().context("a client panicked")?.transpose()?;
+        drained?;
+        checker.check_settled()?;
+        self.report_coverage(&evidence);
+        Ok(())
+    }
+
+    async fn check_drained(&self) -> Result<()> {
+        for partition in 0..PARTITIONS {
+            let end = self.scene.end_of(&log_name(INPUT, partition)).await?;
+            for group in Protocol::ALL {
+                let offset = self.scene.committed(group, partition).await?;
+                let name = group.name();
+                ensure!(
+                    offset == end,
+                    "the {name} group is at {offset} of {end} in partition {partition}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the gateways time to delete the cursors of transactions, and returns those that stay.
+    async fn wait_for_cursors(&self) -> Result<Vec<String>> {
+        let began = tokio::time::Instant::now();
+        let settled = async || {
+            let mut left = Vec::new();
+            for log in output_logs() {
+                let cursors = self.scene.client.cursors(&log).await?;
+                let own = cursors.iter().filter(|cursor| cursor.name.starts_with(CURSOR_PREFIX));
+                left.extend(own.map(|cursor| format!("the cursor {} of {log}", cursor.name)));
+            }
+            ensure!(left.is_empty() || began.elapsed() > TIMEOUT, "{left:?} still exist");
+            Ok(left)
+        };
+        self.insist("listing cursors", settled).await
+    }
+
+    /// Adds the final state. The offsets are read first, so the logs must have all outputs below them.
+    async fn complete(&self, evidence: &mut Evidence) -> Result<()> {
+        for group in Protocol::ALL {
+            let mut offsets = Vec::new();
+            for partition in 0..PARTITIONS {
+                offsets.push(self.scene.committed(group, partition).await?);
+            }
+            evidence.committed.insert(group, offsets);
+        }
+        for log in output_logs() {
+            let values = self.scene.read(&log, 0).await?;
+            evidence.stored.insert(log, values);
+        }
+        Ok(())
+    }
+
+    fn report_coverage(&self, evidence: &Evidence) {
+        for group in Protocol::ALL {
+            let count = |outcome| self.count(group, outcome);
+            let committed = count(Outcome::Committed);
+            let aborted = count(Outcome::Aborted);
+            let abandoned = count(Outcome::Abandoned);
+            let summary = format!(
+                "the transactions of the {} group: {committed} committed, {aborted} aborted, \
+                 {abandoned} abandoned, {} fenced, {} without an answer",
+                group.name(),
+                count(Outcome::Fenced),
+                count(Outcome::Unknown),
+            );
+            match [committed, aborted, abandoned].contains(&0) {
+                true => self.recorder.not_covered(summary),
+                false => self.recorder.summarize(summary),
+            }
+        }
+        let has_read =
+            |contents: &&evidence::Contents| contents.values().any(|values| !values.is_empty());
+        if evidence.read.values().filter(has_read).count() < 2 {
+            self.recorder.not_covered("a reader of the transactions got no record".to_owned());
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! A worker that copies the input to the output topics in transactions. Each of its lives is a process of the Kafka
+//! client, which ends in one of several ways.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::Result;
+use quorate_jepsen_core::seed::Seed;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    evidence::{Input, Outcome, Output, Transaction},
+    scene::{INPUT, Scene, group_name, logs_of},
+};
+use crate::{finding::Unhealthy, sdk, workload::kafka::Protocol};
+
+/// It is shorter than a gateway's longest pause.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// One in so many transactions is aborted on purpose.
+const ABORT_ONE_IN: u64 = 5;
+
+/// What happens to the last transaction of a life, once its records are sent.
+#[derive(Clone, Copy, Debug)]
+enum Fate {
+    /// The process is killed while it commits.
+    KilledInCommit,
+    /// A successor takes over the transactional id, and then the process tries to commit.
+    Fenced,
+    /// The process is killed, and its successor has another id, so only a gateway can end the transaction.
+    KilledForever,
+    /// The process tries to commit after the transaction's timeout.
+    Overdue,
+    /// The process is killed, and its successor has the same id.
+    Killed,
+}
+
+/// Each worker goes through them in this order, so that a short run has most of them.
+const FATES: [Fate; 5] =
+    [Fate::KilledInCommit, Fate::Fenced, Fate::KilledForever, Fate::Overdue, Fate::Killed];
+
+/// A transaction whose records were sent.
+#[derive(Clone, Copy, Debug)]
+struct Staged {
+    /// Its index in the evidence.
+    index: usize,
+    last_input: Input,
+}
+
+#[derive(Debug)]
+pub(super) struct Worker {
+    scene: Arc<Scene>,
+    group: Protocol,
+    number: usize,
+    seed: Seed,
+    /// How many lives have met their fate.
+    lives: usize,
+    /// How often it has changed its transactional id.
+    renamings: usize,
+}
+
+impl Worker {
+    pub fn new(scene: Arc<Scene>, group: Protocol, number: usize, seed: Seed) -> Self {
+        Self { scene, group, number, seed, lives: 0, renamings: 0 }
+    }
+
+    /// Runs one process after another. As in an application, any error ends a process.
+    pub async fn work(mut self) -> Result<()> {
+        loop {
+            let lived = self.live().await;
+            self.scene.pause_after(lived).await?;
+        }
+    }
+
+    fn id(&self) -> String {
+        format!("{}-{}-{}", group_name(self.group), self.number, self.renamings)
+    }
+
+    async fn live(&mut self) -> Result<()> {
+        let mut kafka = self.scene.runner.client(&[], &self.scene.dir)?;
+        match self.serve(&mut kafka).await {
+            Err(why) if !why.is::<Unhealthy>() => leave(kafka).await.and(Err(why)),
+            Err(why) => Err(why),
+            Ok(last) => self.meet_fate(kafka, last).await,
+        }
+    }
+
+    async fn open(&self, kafka: &mut sdk::Client) -> Result<()> {
+        let open = json!({
+            "do": "open",
+            "log": INPUT,
+            "group": group_name(self.group),
+            "protocol": self.group.name(),
+            "id": self.id(),
+            "timeout_ms": TRANSACTION_TIMEOUT.as_millis() as u64,
+        });
+        kafka.result(&open).await
+    }
+
+    /// Runs transactions, and returns the one that is to be the last.
+    async fn serve(&mut self, kafka: &mut sdk::Client) -> Result<Staged> {
+        self.open(kafka).await?;
+        let mut left = 4 + self.seed.below(16);
+        loop {
+            let staged = self.stage(kafka).await?;
+            let misbehaves = !self.scene.is_ending();
+            if left == 0 && misbehaves {
+                return Ok(staged);
+            }
+            left = left.saturating_sub(1);
+            if misbehaves && self.seed.one_in(ABORT_ONE_IN) {
+                kafka.result::<bool>(&json!({"do": "end", "commit": false})).await?;
+                self.note(staged, Outcome::Aborted);
+            } else {
+                self.commit(kafka, staged).await?;
+            }
+        }
+    }
+
+    /// Waits for input, and sends its outputs in a new transaction.
+    async fn stage(&self, kafka: &mut sdk::Client) -> Result<Staged> {
+        let mut inputs: Vec<Input> = Vec::new();
+        while inputs.is_empty() {
+            inputs = kafka.result(&json!({"do": "poll", "id": self.id()})).await?;
+        }
+        let (index, outputs) = self.begin(&inputs);
+        let logs: Vec<_> = outputs.iter().map(|output| &output.log).collect();
+        let values: Vec<_> = outputs.iter().map(|output| &output.value).collect();
+        let stage = json!({"do": "stage", "logs": logs, "records": values});
+        let answered: Vec<i64> = kafka.result(&stage).await?;
+        let mut evidence = self.scene.evidence.lock();
+        for (output, offset) in evidence.transactions[index].outputs.iter_mut().zip(answered) {
+            // A negative offset means that the gateway has named none.
+            output.answered = offset.try_into().ok();
+        }
+        Ok(Staged { index, last_input: *inputs.last().expect("there is input") })
+    }
+
+    /// Adds a transaction to the evidence before anything of it is sent. Returns its index and its outputs.
+    fn begin(&self, inputs: &[Input]) -> (usize, Vec<Output>) {
+        let mut evidence = self.scene.evidence.lock();
+        let index = evidence.transactions.len();
+        let name = format!("{}#{index}", self.id());
+        let mut outputs = Vec::new();
+        for input in inputs.iter().copied() {
+            for log in logs_of(input) {
+                let value = format!("{name}.{}", outputs.len());
+                outputs.push(Output { value, input, log, answered: None });
+            }
+        }
+        let (group, outcome) = (self.group, Outcome::Abandoned);
+        evidence.transactions.push(Transaction { name, group, outputs: outputs.clone(), outcome });
+        (index, outputs)
+    }
+
+    fn note(&self, staged: Staged, outcome: Outcome) {
+        self.scene.evidence.lock().transactions[staged.index].outcome = outcome;
+    }
+
+    async fn commit(&self, kafka: &mut sdk::Client, staged: Staged) -> Result<()> {
+        self.note(staged, Outcome::Unknown);
+        if !kafka.result::<bool>(&json!({"do": "end", "commit": true})).await? {
+            self.note(staged, Outcome::Aborted);
+            return Ok(());
+        }
+        self.note(staged, Outcome::Committed);
+        self.scene.note_progress(self.group, staged.last_input).await
+    }
+
+    /// Dropping a client kills its process.
+    async fn meet_fate(&mut self, mut kafka: sdk::Client, last: Staged) -> Result<()> {
+        let fate = FATES[(2 * self.number + self.lives) % FATES.len()];
+        self.lives += 1;
+        match fate {
+            Fate::Killed => Ok(()),
+            Fate::KilledForever => {
+                self.renamings += 1;
+                Ok(())
+            }
+            Fate::KilledInCommit => {
+                let time_left = Duration::from_millis(self.seed.below(100));
+                timeout(time_left, self.commit(&mut kafka, last)).await.unwrap_or(Ok(()))
+            }
+            Fate::Overdue => {
+                sleep(TRANSACTION_TIMEOUT + Duration::from_millis(self.seed.below(2_000))).await;
+                let committed = self.commit(&mut kafka, last).await;
+                leave(kafka).await.and(committed)
+            }
+            Fate::Fenced => {
+                let mut successor = self.scene.runner.client(&[], &self.scene.dir)?;
+                let fenced = async {
+                    self.open(&mut successor).await?;
+                    self.note(last, Outcome::Fenced);
+                    // Whatever the client answers, the logs must not get these records.
+                    kafka.result::<bool>(&json!({"do": "end", "commit": true})).await
+                };
+                let fenced = fenced.await;
+                leave(kafka).await.and(leave(successor).await).and(fenced.map(drop))
+            }
+        }
+    }
+}
+
+/// Leaves the group, so that it needn't wait for the session to expire.
+async fn leave(mut kafka: sdk::Client) -> Result<()> {
+    kafka.result(&json!({"do": "leave"})).await
+}
