@@ -1,5 +1,6 @@
 //! Produce and InitProducerId. `quorate read` shows what was appended.
 
+mod large;
 mod together;
 
 use bytes::{Bytes, BytesMut};

@@ -2,6 +2,7 @@
 
 pub(super) mod admin;
 mod lost;
+mod settings;
 
 use kafka_protocol::{ResponseError::*, messages::*};
 use quorate_client::attributes_of;

@@ -1,0 +1,107 @@
+//! Records with many headers, and batches that are too large for one append.
+
+use quorate_packing::kafka::{Header, sample};
+
+use super::*;
+use crate::kafka::fetch;
+
+/// The most records of one append.
+const PIECE: usize = 65_536;
+
+/// One batch with zstd, for the topic `t`.
+fn compressed(numbered: Numbered, values: &[&[u8]]) -> ProduceRequest {
+    let mut batch = sample(values, 1000).bytes.to_vec();
+    let (producer_id, producer_epoch, base_sequence) = numbered;
+    let header = Header::of(&batch).unwrap();
+    Header { producer_id, producer_epoch, base_sequence, ..header }.seal(&mut batch);
+    let mut request = request("t", numbered, &["replaced"]);
+    request.topic_data[0].partition_data[0].records = Some(batch.into());
+    request
+}
+
+#[test]
+fn only_the_size_of_a_record_limits_its_headers() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut client = gateway.connect();
+    let with_headers = |count: usize| {
+        let mut records = records(NO_ID, &["v"]);
+        records[0].key = Some("k".into());
+        let value = |n: usize| n.is_multiple_of(2).then(|| Bytes::from_static(b"value"));
+        records[0].headers.extend((0..count).map(|n| (text(&n.to_string()), value(n))));
+        records
+    };
+    let sent = with_headers(20_000);
+    for (name, settings) in [
+        ("plain", [("compression.type", "producer")]),
+        ("packed", [("compression.type", "lz4")]),
+        ("table", [("cleanup.policy", "compact")]),
+    ] {
+        client.create_topic(name, 1, &settings);
+        assert_eq!(outcome(client.call(9, &request_of(name, &sent))), Ok(0));
+        let read = cluster.json(&["read", name]);
+        assert_eq!(read["headers"].as_array().unwrap().len(), 20_000, "{name}");
+    }
+    cluster.ok(&["log", "trim", "table", "--before", "1"]);
+    for name in ["plain", "table"] {
+        let fetched = fetch::fetch(&mut client, &fetch::request(name, &[0], 1 << 20));
+        assert!(fetch::records(&fetched[0])[0].headers == sent[0].headers, "{name}");
+    }
+    let too_many = request_of("plain", &with_headers(80_000));
+    assert_eq!(outcome(client.call(9, &too_many)), Err(MessageTooLarge));
+}
+
+#[test]
+fn a_batch_is_accepted_up_to_32_mib_unpacked() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut client = gateway.connect();
+    client.create_topic("t", 1, &[]);
+    let large = vec![b'v'; 1_000_000];
+    assert_eq!(
+        outcome(client.call(9, &compressed(NO_ID, &[&large[..]; 34]))),
+        Err(MessageTooLarge)
+    );
+    // Nothing is appended unless the whole batch is valid.
+    let too_large = vec![b'v'; (1 << 20) + 1];
+    let mut invalid = vec![&large[..]; 9];
+    invalid.push(&too_large);
+    assert_eq!(outcome(client.call(9, &compressed(NO_ID, &invalid))), Err(MessageTooLarge));
+    assert_eq!(outcome(client.call(9, &compressed(NO_ID, &[&large[..]; 33]))), Ok(0));
+    assert_eq!(client.append("t", NO_ID, &["next"]), Ok(33));
+
+    let fetched = fetch::fetch(&mut client, &fetch::request("t", &[0], 1 << 20)).remove(0);
+    let first = Header::of(&fetched.records.unwrap()).unwrap();
+    assert_eq!((first.records, first.codec()), (4, quorate_packing::kafka::ZSTD));
+}
+
+#[test]
+fn a_large_batch_is_stored_once_if_its_gateway_dies_half_way() {
+    let cluster = Cluster::of(1);
+    let mut gateways = [Gateway::start(&cluster, &[]), Gateway::start(&cluster, &[])];
+    let (mut one, mut other) = (gateways[0].connect(), gateways[1].connect());
+    let id = one.new_producer();
+    let numbers: Vec<_> = (0..2 * PIECE + 5).map(|n| n.to_string()).collect();
+    let contents: Vec<_> = numbers.iter().map(String::as_bytes).collect();
+    let batch = compressed((id, 0, 0), &contents);
+
+    // A full log stops the batch after its first piece.
+    let full = (PIECE + 1).to_string();
+    cluster.ok(&["log", "create", "t", "--max-records", &full, "--refuse-when-full"]);
+    assert_eq!(outcome(one.call(9, &batch)), Err(RequestTimedOut));
+    assert_eq!(cluster.next_offset("t"), PIECE as u64);
+    gateways[0].process.kill().unwrap();
+    cluster.ok(&["log", "retention", "t", "--max-records", "10000000"]);
+    for _ in 0..2 {
+        assert_eq!(outcome(other.call(9, &batch)), Ok(0));
+    }
+    assert!(values(&cluster, "t") == numbers);
+
+    // The log remembers the offsets of 16 appends, so it forgets that of the first piece.
+    let end = numbers.len() as i32;
+    for sequence in end..end + 14 {
+        assert_eq!(other.append("t", (id, 0, sequence), &["later"]), Ok(sequence.into()));
+    }
+    assert_eq!(outcome(other.call(9, &batch)), Ok(-1));
+    assert_eq!(cluster.next_offset("t"), numbers.len() as u64 + 14);
+}

@@ -1,0 +1,157 @@
+//! Settings that concern records, the values that are reported, and the settings of all brokers.
+
+use kafka_protocol::{ResponseError::*, records::TimestampType};
+use quorate_packing::kafka::{GZIP, Header, LZ4, SNAPPY, UNCOMPRESSED, ZSTD};
+
+use super::{POLICY, RETENTION, Site, admin::*};
+use crate::{
+    cluster::Cluster,
+    kafka::{
+        fetch,
+        harness::{Gateway, text},
+        security::log_in,
+    },
+};
+
+const BROKER: i8 = 4;
+const NO_ID: (i64, i16, i32) = (-1, -1, -1);
+
+impl Admin {
+    fn alter_brokers(&mut self, edits: &[(&str, i8, &str)]) -> Answer {
+        let mut request = edit("", edits);
+        request.resources[0].resource_type = BROKER;
+        answer(self.0.call(1, &request).responses[0].error_code)
+    }
+
+    /// The settings that were changed for all brokers, as `name=value name=value`.
+    fn of_brokers(&mut self) -> String {
+        let entries = self.0.call(4, &description(BROKER, "")).results.remove(0).configs;
+        let shown = entries.into_iter().map(|it| format!("{}={}", it.name, it.value.unwrap()));
+        shown.collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn settings_that_concern_records_are_honoured_or_have_their_real_values() {
+    let site = &mut Site::start();
+    the_type_of_timestamps_changes_only_new_records(site);
+    timestamps_have_bounds(site);
+    consumers_get_the_topics_codec(site);
+    real_values_are_reported(site);
+}
+
+fn the_type_of_timestamps_changes_only_new_records(Site { a, .. }: &mut Site) {
+    assert_eq!(a.create("times", 1, &[]), Ok(()));
+    for kind in ["CreateTime", "LogAppendTime", "CreateTime", "LogAppendTime"] {
+        assert_eq!(a.alter("times", &[("message.timestamp.type", SET, kind)]), Ok(()));
+        a.produce("times", 0).unwrap();
+        let fetched = fetch::fetch(&mut a.0, &fetch::request("times", &[0], 1 << 20));
+        for record in fetch::records(&fetched[0]) {
+            let has_own_time = record.offset % 2 == 0;
+            assert_eq!(record.timestamp == 1, has_own_time, "{record:?}");
+            assert_eq!(record.timestamp_type == TimestampType::Creation, has_own_time);
+        }
+    }
+}
+
+fn timestamps_have_bounds(Site { a, .. }: &mut Site) {
+    let before = "message.timestamp.before.max.ms";
+    assert_eq!(a.create("bounded", 1, &[(before, "3600000")]), Ok(()));
+    assert_eq!(a.produce("bounded", 0), Err(InvalidTimestamp));
+    let edits = [(before, DELETE, ""), ("message.timestamp.after.max.ms", SET, "0")];
+    assert_eq!(a.alter("bounded", &edits), Ok(()));
+    assert_eq!(a.produce("bounded", 0), Ok(0));
+}
+
+fn consumers_get_the_topics_codec(Site { a, cluster, .. }: &mut Site) {
+    assert_eq!(a.create("codecs", 1, &[]), Ok(()));
+    let value = "v".repeat(5000);
+    let codecs = [
+        ("gzip", GZIP),
+        ("snappy", SNAPPY),
+        ("lz4", LZ4),
+        ("zstd", ZSTD),
+        ("producer", UNCOMPRESSED),
+    ];
+    for (name, codec) in codecs {
+        assert_eq!(a.alter("codecs", &[("compression.type", SET, name)]), Ok(()));
+        let offset = a.0.append("codecs", NO_ID, &[&value]).unwrap();
+        let fetched = fetch::fetch(&mut a.0, &fetch::request("codecs", &[offset], 1 << 20));
+        let header = Header::of(fetched[0].records.as_ref().unwrap()).unwrap();
+        assert_eq!(header.codec(), codec, "{name}");
+    }
+    assert!(cluster.ok(&["read", "codecs"]) == format!("{value}\n").repeat(codecs.len()));
+}
+
+fn real_values_are_reported(Site { a, cluster, .. }: &mut Site) {
+    let asked = [("max.message.bytes", "10485760"), ("min.insync.replicas", "2")];
+    let created = a.0.call(6, &creation("real", 1, &asked)).topics.remove(0).configs.unwrap();
+    let size = created.into_iter().find(|entry| entry.name == text("max.message.bytes"));
+    assert_eq!(size.unwrap().value, Some(text("1048588")));
+    assert_eq!(a.settings("real"), "max.message.bytes=1048588 min.insync.replicas=1");
+    let changed =
+        cluster.quorate(&["topic", "configure", "real", "--set", "min.insync.replicas=3"]);
+    let said = String::from_utf8(changed.stderr).unwrap();
+    assert!(said.contains("min.insync.replicas is 1 in effect, not 3"), "{said}");
+}
+
+#[test]
+fn new_topics_get_the_same_defaults_through_every_gateway() {
+    let Site { a, b, logs, gateways, cluster } = &mut Site::start();
+    assert_eq!(a.create("earlier", -1, &[]), Ok(()));
+    let defaults = [("num.partitions", SET, "3"), ("log.retention.ms", SET, "70000")];
+    assert_eq!(a.alter_brokers(&defaults), Ok(()));
+    assert_eq!(a.alter_brokers(&[("num.io.threads", SET, "3")]), Err(InvalidConfig));
+    assert_eq!(b.of_brokers(), "num.partitions=3 log.retention.ms=70000");
+
+    assert_eq!(b.count("automatic", true), Ok(3));
+    assert_eq!(logs.retention("automatic"), [(Some(70_000), None); 3]);
+    assert_eq!(b.create("asked", -1, &[(POLICY, "delete")]), Ok(()));
+    assert_eq!(logs.retention("asked"), [(Some(70_000), None); 3]);
+    assert_eq!(b.create("own", 2, &[(RETENTION, "-1")]), Ok(()));
+    assert_eq!(logs.retention("own"), [(None, None); 2]);
+    assert_eq!(b.alter("own", &[(RETENTION, DELETE, "")]), Ok(()));
+    assert_eq!(logs.retention("own"), [(Some(70_000), None); 2]);
+    assert_eq!(logs.retention("earlier"), [(None, None)]);
+
+    let edits = [("auto.create.topics.enable", SET, "false"), ("num.partitions", DELETE, "")];
+    assert_eq!(b.alter_brokers(&edits), Ok(()));
+    assert_eq!(a.count("missing", true), Err(UnknownTopicOrPartition));
+    gateways[0].process.kill().unwrap();
+    gateways[0].restart(cluster);
+    let shown = Admin(gateways[0].connect()).of_brokers();
+    assert_eq!(shown, "auto.create.topics.enable=false log.retention.ms=70000");
+}
+
+#[test]
+fn changing_the_defaults_needs_a_permission() {
+    let cluster = Cluster::secured_as("0d6b1a52-93c4-4f0e-8a77-5be2c1f49d36", 1);
+    let gateway = Gateway::start(&cluster, &[]);
+    let user = |name: &str, rule: &str| {
+        cluster.ok(&["access", "add", name, "--allow", rule]);
+        Admin(log_in(&gateway, name, cluster.ok(&["access", "token", name]).trim()).unwrap())
+    };
+    let mut application = user("application", "read,append,create,configure:t/#");
+    let mut operator = user("operator", "configure:_kafka/brokers");
+    let edits = [("num.partitions", SET, "2"), ("log.retention.bytes", SET, "80000")];
+    assert_eq!(application.alter_brokers(&edits), Err(ClusterAuthorizationFailed));
+    assert_eq!(application.of_brokers(), "");
+    assert_eq!(operator.alter_brokers(&edits), Ok(()));
+    assert_eq!(application.count("t", true), Ok(2));
+    assert_eq!(application.settings("t"), "retention.bytes=80000");
+}
+
+#[test]
+fn a_gateway_with_two_sites_copies_the_defaults() {
+    let (eu, us) = crate::sites::Site::pair();
+    eu.ok(&["topic", "create", "t"]);
+    let _runner = us.mirror("dr", &eu, "t");
+    let gateway = Gateway::start(&us, &["--other-site", &eu.profile]);
+    assert_eq!(Admin(gateway.connect()).alter_brokers(&[("num.partitions", SET, "5")]), Ok(()));
+    for site in [&eu, &us] {
+        site.wait("the defaults", |site| {
+            let described = site.quorate(&["log", "describe", "_kafka/brokers"]);
+            String::from_utf8_lossy(&described.stdout).contains("num.partitions")
+        });
+    }
+}
