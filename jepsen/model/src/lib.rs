@@ -12,9 +12,10 @@
 //!
 //! Each [`Mistake`] is a plausible shortcut; the search must find a counterexample for each.
 //!
-//! [`chain`] extends the claim to copies at other sites.
+//! [`chain`] extends the claim to copies at other sites. [`transactions`] is a separate model, of Kafka's transactions.
 
 pub mod chain;
+pub mod transactions;
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,7 @@
 use quorate_age_model::{
     Mistake, Protocol,
     chain::{self, Chain},
+    transactions::{self, Transactions},
 };
 use stateright::{Checker, Model};
 
@@ -78,6 +79,65 @@ fn every_mistake_with_tickets_has_a_counterexample() {
     for mistake in chain::Mistake::ALL {
         let done = Chain { mistake, ..RESTART }.checker().spawn_bfs().join();
         let path = done.discovery(AGE).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
+        println!("{mistake:?}: {:?}", path.into_actions());
+    }
+}
+
+/// Two gateways publish two transactions, and one of them crashes.
+const PUBLISHING: Transactions = Transactions {
+    mistake: transactions::Mistake::None,
+    transactions: 2,
+    gateways: 2,
+    crashes: 1,
+    reconnects: false,
+    successor: false,
+    other_writer: false,
+};
+
+/// A request arrives late, and a successor takes over.
+const HANDOVER: Transactions =
+    Transactions { gateways: 1, reconnects: true, successor: true, ..PUBLISHING };
+
+/// All of that together, with one transaction.
+const EVERYTHING: Transactions = Transactions {
+    transactions: 1,
+    reconnects: true,
+    successor: true,
+    other_writer: true,
+    ..PUBLISHING
+};
+
+#[test]
+fn transactions_take_effect_once_or_not_at_all() {
+    for bounds in [PUBLISHING, HANDOVER, EVERYTHING] {
+        let done = bounds.checker().spawn_bfs().join();
+        println!("{bounds:?}: {} states", done.unique_state_count());
+        assert!(done.unique_state_count() > 1_000, "the search reached many states");
+        done.assert_properties();
+    }
+}
+
+#[test]
+fn every_mistake_with_transactions_has_a_counterexample() {
+    use transactions::Mistake as M;
+    let table = [
+        (M::NoCheckAfterClaim, PUBLISHING, transactions::ONCE),
+        (M::KeepsLateCursor, PUBLISHING, transactions::NO_LEAK),
+        (M::OffsetsBeforeRecords, PUBLISHING, transactions::RECORDS_FIRST),
+        (M::UnconditionalWrite, PUBLISHING, transactions::ONLY_COMMITTED),
+        (M::CommitAnswersBeforePublishing, PUBLISHING, transactions::COMPLETE),
+        (M::PredictionSurvivesAbort, PUBLISHING, transactions::NEVER_TOO_HIGH),
+        (M::AnyConnectionEnds, HANDOVER, transactions::ONLY_COMMITTED),
+        (M::RepetitionDoesNotTakeOver, HANDOVER, transactions::ONLY_COMMITTED),
+        (M::RebalanceDoesNotWait, HANDOVER, transactions::HANDOVER),
+        (M::NoSecondGenerationCheck, HANDOVER, transactions::HANDOVER),
+        (M::InitAnswersBeforePublishing, HANDOVER, transactions::HANDOVER),
+    ];
+    for (mistake, bounds, property) in table {
+        let found = stateright::HasDiscoveries::AnyOf([property].into());
+        let search = Transactions { mistake, ..bounds }.checker().finish_when(found);
+        let done = search.spawn_bfs().join();
+        let path = done.discovery(property).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
         println!("{mistake:?}: {:?}", path.into_actions());
     }
 }
