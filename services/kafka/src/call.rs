@@ -15,6 +15,7 @@ use crate::{
     security::{Callers, Rights},
     sites::Sites,
     topics::{Announced, Defaults, Topics, Upgrades},
+    transactions::{self, Transactions},
 };
 
 /// Everything that connections share.
@@ -36,6 +37,7 @@ pub(crate) struct Gateway {
     pub producers: Producers,
     pub fetcher: Fetcher,
     pub groups: Groups,
+    pub transactions: Transactions,
 }
 
 impl Gateway {
@@ -67,6 +69,8 @@ pub(crate) struct Call {
     pub version: i16,
     pub client_id: String,
     pub peer: SocketAddr,
+    /// What its connection remembers about transactions.
+    pub connection: Arc<transactions::Connection>,
     pub held: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
 }
 

@@ -17,6 +17,7 @@ use crate::{
     dispatch::{self, Answer},
     produce::Pipeline,
     security::{self, Authenticated},
+    transactions,
     wire::{self, Budget, Closed, Frame, MAX_FRAME_BYTES, Outgoing, Request},
 };
 
@@ -107,6 +108,7 @@ impl Requests<'_> {
         let mut stopping = self.shared.stopping.subscribe();
         let mut previous_written: Option<oneshot::Receiver<()>> = None;
         let mut previous_key = ApiKey::Produce;
+        let connection = Arc::new(transactions::Connection::default());
         loop {
             let slot = self.queue.reserve().await.map_err(|_| Closed::Gone)?;
             let Frame { bytes, mut share } = match first.take() {
@@ -126,6 +128,7 @@ impl Requests<'_> {
                 version: request.version,
                 client_id: String::new(),
                 peer: self.peer.address,
+                connection: connection.clone(),
                 held: held.clone(),
             };
             let key = request.key;

@@ -9,7 +9,7 @@ use crate::{
     fetch, groups,
     produce::{self, Pipeline},
     refusal::Refusal,
-    topics,
+    topics, transactions,
     wire::{Closed, Outgoing, Request},
 };
 
@@ -95,6 +95,13 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
         ListGroups => groups::list_groups,
         DescribeGroups => groups::describe_groups,
         DeleteGroups => groups::delete_groups,
+        AddPartitionsToTxn => transactions::add_partitions_to_txn,
+        AddOffsetsToTxn => transactions::add_offsets_to_txn,
+        TxnOffsetCommit => groups::txn_offset_commit,
+        EndTxn => transactions::end_txn,
+        ListTransactions => transactions::list_transactions,
+        DescribeTransactions => transactions::describe_transactions,
+        DescribeProducers => transactions::describe_producers,
         CreateTopics => topics::create_topics,
         DeleteTopics => topics::delete_topics,
         CreatePartitions => topics::create_partitions,

@@ -14,6 +14,7 @@
 //! | `codec` | Kafka's record batches, both ways |
 //! | `produce`, `fetch` | appending and reading |
 //! | `groups` | consumer groups and their offsets |
+//! | `transactions` | staging, deciding and publishing Kafka's transactions |
 
 mod args;
 mod brokers;
@@ -30,6 +31,7 @@ mod security;
 mod server;
 mod sites;
 mod topics;
+mod transactions;
 mod wire;
 
 pub use self::{args::KafkaArgs, server::run};

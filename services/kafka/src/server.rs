@@ -27,6 +27,7 @@ use crate::{
     security::{Callers, Tls},
     sites::{Origin, Sites, sort_endpoints},
     topics::{Defaults, maintain_defaults},
+    transactions::{self, Transactions},
     wire::{Budget, Closed},
 };
 
@@ -91,6 +92,7 @@ pub fn run<'a>(
             upgrades: Default::default(),
             producers: Default::default(),
             fetcher: Default::default(),
+            transactions: Transactions::new(args.kafka_transactions, &who.name),
             groups: groups::Groups::new(args.kafka_session_timeout),
         });
         output.note(&match (require_token, who.name.as_str()) {
@@ -129,6 +131,7 @@ async fn coordinate(gateway: &Arc<Gateway>) -> Infallible {
         tokio::select! {
             never = gateway.brokers.maintain(&gateway.reporter) => match never {},
             () = groups::run(gateway.clone()) => {}
+            never = transactions::run(gateway) => match never {},
             () = gateway.sites.moves() => {}
         }
         gateway.report("moving the broker and its groups to the site that writes");

@@ -40,7 +40,7 @@ fn a_group_lives_and_is_deleted_in_every_version() {
     let transaction = FindCoordinatorRequest::default().with_key(text("t")).with_key_type(1);
     let refused = gateway.connect().call(3, &transaction);
     assert_eq!(result(refused.error_code), Err(TransactionalIdAuthorizationFailed));
-    assert_eq!(refused.error_message, Some(text("transactions are not supported")));
+    assert!(refused.error_message.unwrap().contains("--kafka-transactions"));
 
     let life = |version: i16| {
         let up_to = |highest: i16| version.min(highest);

@@ -5,7 +5,7 @@ use kafka_protocol::ResponseError;
 use quorate_client::{Batch, Error, MAX_BATCH_BYTES};
 use quorate_packing::{
     UnpackError,
-    kafka::{self, CONTROL, Form, Header, Records, TRANSACTIONAL, UNCOMPRESSED},
+    kafka::{self, CONTROL, Form, Header, Records, UNCOMPRESSED},
 };
 
 use super::{BatchWriter, Rules, Time, split::Splitter, stored_records};
@@ -107,10 +107,6 @@ fn with_sent_size(pieces: Vec<Batch>, sent_bytes: usize) -> Vec<Batch> {
 fn check(header: &Header) -> Result<(), Refusal> {
     if header.attributes & CONTROL != 0 {
         return Err(invalid("clients can't write control batches"));
-    }
-    if header.attributes & TRANSACTIONAL != 0 {
-        let code = ResponseError::TransactionalIdAuthorizationFailed;
-        return Err(Refusal::new(code, "transactions are not supported"));
     }
     if header.producer_id >= 0 && (header.producer_epoch < 0 || header.base_sequence < 0) {
         return Err(invalid("a batch with a producer id needs an epoch and a sequence"));

@@ -14,7 +14,6 @@ use prost::Message;
 use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_RECORD_BYTES};
 use quorate_packing::kafka::{
     CHECKSUM_AT, CHECKSUM_FROM, CONTROL, HEADER_BYTES, LENGTH_FROM, LOG_APPEND_TIME, SNAPPY_FRAMED,
-    TRANSACTIONAL,
 };
 use quorate_proto::v1 as wire;
 
@@ -265,12 +264,6 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
         (changed(HEADER_BYTES + 1, 9), any, CorruptMessage, "checksum"),
         (valid.repeat(2), any, InvalidRecord, "exactly one batch"),
         (with_attributes(valid.clone(), CONTROL), any, InvalidRecord, "control"),
-        (
-            with_attributes(valid.clone(), TRANSACTIONAL),
-            any,
-            TransactionalIdAuthorizationFailed,
-            "not supported",
-        ),
         (with_attributes(valid.clone(), 5), any, UnsupportedCompressionType, "unknown"),
         (with_attributes(valid.clone(), 3), any, InvalidRecord, "lz4"),
         (seal(changed(43, 0)), any, InvalidRecord, "needs an epoch"),

@@ -13,6 +13,7 @@ use kafka_protocol::{
 };
 use quorate_client::{Commit, ErrorKind};
 use quorate_kit::shell;
+use tokio::time::Instant;
 
 use super::{
     Answer, code,
@@ -61,7 +62,7 @@ pub(crate) async fn offset_commit(
 
 /// The existing partitions of a commit.
 #[derive(Default)]
-struct Scope<'a> {
+pub(super) struct Scope<'a> {
     /// Each with its number of partitions.
     topics: BTreeMap<&'a str, i32>,
     ids: Vec<PartitionId>,
@@ -70,13 +71,25 @@ struct Scope<'a> {
     diverged: Vec<Used<'a>>,
 }
 
-/// Returns an answer for each partition of the request.
-async fn commit_all<'a>(
+/// The partitions of a request, each once.
+pub(super) struct Found<'a> {
+    pub wanted: Vec<((&'a str, i32), &'a Wanted)>,
+    /// For each of those: the partition, and how many its topic has.
+    pub found: Vec<Answer<(Partition, i32)>>,
+    pub scope: Scope<'a>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Plain,
+    Transactional,
+}
+
+pub(super) async fn look_up<'a>(
     call: &Call,
     request: &'a OffsetCommitRequest,
-) -> Answer<BTreeMap<(&'a str, i32), Answer<()>>> {
-    let deadline = partitions::deadline();
-    let (coordinator, epoch) = tenure::for_commit(call, &request.group_id).await?;
+    deadline: Instant,
+) -> Found<'a> {
     let mut wanted = BTreeMap::new();
     for topic in &request.topics {
         wanted
@@ -97,10 +110,21 @@ async fn commit_all<'a>(
             scope.diverged.push(partition);
         }
     }
+    Found { wanted, found, scope }
+}
+
+/// Returns an answer for each partition of the request.
+async fn commit_all<'a>(
+    call: &Call,
+    request: &'a OffsetCommitRequest,
+) -> Answer<BTreeMap<(&'a str, i32), Answer<()>>> {
+    let deadline = partitions::deadline();
+    let (coordinator, epoch) = tenure::for_commit(call, &request.group_id).await?;
+    let Found { wanted, found, scope } = look_up(call, request, deadline).await;
 
     let _gate = coordinator.gate(&request.group_id).read().await;
     coordinator.confirm().await?;
-    admit(call, &coordinator, request, &scope)?;
+    admit(call, &coordinator, request, &scope, Kind::Plain)?;
     // The group lists a topic before it has a cursor there, so that its deletion finds the cursor.
     coordinator.stored().await?;
 
@@ -144,11 +168,12 @@ async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i
     Ok((partition, count.max(index.saturating_add(1))))
 }
 
-fn admit(
+pub(super) fn admit(
     call: &Call,
     coordinator: &Coordinator,
     request: &OffsetCommitRequest,
     scope: &Scope<'_>,
+    kind: Kind,
 ) -> Answer<()> {
     let Scope { topics, ids, used, diverged } = scope;
     let who = Identity {
@@ -159,7 +184,14 @@ fn admit(
     coordinator.with(|registry, time| {
         registry.change(&request.group_id, user(call), time, |group, capacity| {
             group.dismiss_if_forked(used, time.running);
-            group.check_commit(who, ids, time.running)?;
+            // As in Kafka, a producer need not name its member, and may commit before that has its assignment.
+            let is_unnamed = who.generation < 0 && who.member.is_empty() && who.instance.is_none();
+            match group.check_commit(who, ids, time.running) {
+                Err(error)
+                    if kind == Kind::Transactional
+                        && (is_unnamed || error == Error::RebalanceInProgress) => {}
+                checked => checked?,
+            }
             // sarama keeps the epoch that it got with the committed offset, however far it reads.
             if diverged.iter().any(|used| group.epoch_of(*used) != Some(used.epoch)) {
                 let is_classic = group.consumers.is_empty();
@@ -207,7 +239,7 @@ async fn move_cursor(
 
 /// Explains how to replace a cursor. Without the second cursor, a queue would trim what only this
 /// group has yet to read.
-fn foreign_epoch(log: &str, cursor: &str) -> String {
+pub(super) fn foreign_epoch(log: &str, cursor: &str) -> String {
     let hold = format!("hold-{}", names::hash(cursor));
     let operand = shell::operand(log);
     let cursor = shell::word(cursor);

@@ -28,7 +28,7 @@ use super::{
     names, partitions,
     registry::Registry,
     tenure::{coordinator, user},
-    text,
+    text, transactional,
     unrecorded::{self, Cursors},
 };
 use crate::{
@@ -72,6 +72,8 @@ struct Shared {
     deadline: Instant,
     /// A search for cursors that began after the request.
     cursors: Option<Arc<Cursors>>,
+    /// An offset that a transaction may still change is an error.
+    require_stable: bool,
 }
 
 /// Each partition once.
@@ -84,7 +86,8 @@ fn distinct<'a>(topics: impl Iterator<Item = (&'a str, &'a Vec<i32>)>) -> Vec<(&
 }
 
 pub(crate) async fn offset_fetch(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let mut shared = Shared { deadline: partitions::deadline(), cursors: None };
+    let require_stable = request.require_stable;
+    let mut shared = Shared { deadline: partitions::deadline(), cursors: None, require_stable };
     if call.version < BATCHES_SINCE {
         return fetch_single(call, &request, &mut shared).await;
     }
@@ -217,6 +220,10 @@ async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Of
         }
     };
     let wanted = named.map_or_else(|| partitions::all_of(&topics), <[_]>::to_vec);
+    let mut unstable = BTreeSet::new();
+    if shared.require_stable {
+        unstable = transactional::unstable_logs(call, &coordinator, name).await?;
+    }
     let (cursor, bytes) = (names::cursor_name(name), AtomicUsize::new(0));
     let read = |index: usize| read(call, wanted[index], &cursor, &bytes);
     let answers = partitions::each(0..wanted.len(), shared.deadline, read).await;
@@ -262,7 +269,12 @@ async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Of
     let has_offset =
         |answer: &Answer<Committed>| answer.as_ref().is_ok_and(|found| found.offset.is_some());
     let answers = wanted.into_iter().zip(answers);
-    Ok(by_topic(answers.filter(|(_, answer)| named.is_some() || has_offset(answer))))
+    let answers = answers.filter(|(_, answer)| named.is_some() || has_offset(answer));
+    let answers = answers.map(|((topic, index), answer)| {
+        let is_unstable = answer.is_ok() && unstable.contains(&topics::log_name(topic, index));
+        ((topic, index), if is_unstable { Err(Error::UnstableOffsetCommit) } else { answer })
+    });
+    Ok(by_topic(answers))
 }
 
 /// Reads the cursor without the cache of topics, which may not know a new partition yet.

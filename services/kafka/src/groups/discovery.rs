@@ -13,6 +13,7 @@ use crate::{
     brokers::{self, Broker},
     call::Call,
     refusal::Refusal,
+    transactions,
 };
 
 const BATCHES_SINCE: i16 = 4;
@@ -61,13 +62,16 @@ fn locate(call: &Call, key_type: i8, key: &str) -> Result<Broker, Refusal> {
             let log = names::log_name(names::hash(key) % names::LOGS);
             Ok(brokers::owner(&brokers.live(), &log).clone())
         }
+        TRANSACTION => {
+            let log = transactions::coordinating_log(call, key)?;
+            Ok(brokers::owner(&brokers.live(), &log).clone())
+        }
         GROUP => {
             Err(Refusal::new(Error::CoordinatorNotAvailable, "the gateway can't reach a quorum"))
         }
-        TRANSACTION => Err(Refusal::new(
-            Error::TransactionalIdAuthorizationFailed,
-            "transactions are not supported",
+        _ => Err(Refusal::new(
+            Error::InvalidRequest,
+            "only consumer groups and transactions have coordinators",
         )),
-        _ => Err(Refusal::new(Error::InvalidRequest, "only consumer groups have coordinators")),
     }
 }

@@ -13,6 +13,7 @@ use super::{
     Answer,
     consumers::{self, Consumers, PartitionId},
     stored::{Profile, StoredGroup, StoredMember, TopicEpochs},
+    transactional::Listed,
 };
 
 /// The protocol type of consumers, as opposed to Connect's workers, for example.
@@ -136,6 +137,8 @@ pub struct Group {
     pub consumers: Consumers,
     /// Its present or last members are `consumers`.
     pub uses_consumer_protocol: bool,
+    /// The transactional ids that may have offsets pending.
+    pub transactions: BTreeMap<String, Listed>,
     /// Something changed that a successor has to know. The registry resets it.
     pub changed: bool,
 }
@@ -167,6 +170,11 @@ impl Group {
             used_ms: stored.used_ms,
             topics: stored.topics,
             epochs: stored.epochs,
+            transactions: stored
+                .transactions
+                .into_iter()
+                .map(|(id, member)| (id, Listed::new(member)))
+                .collect(),
             generation: stored.generation,
             protocol_type: stored.protocol_type,
             protocol: stored.protocol,
@@ -196,6 +204,11 @@ impl Group {
             used_ms: self.used_ms,
             topics: self.topics.clone(),
             epochs: self.epochs.clone(),
+            transactions: self
+                .transactions
+                .iter()
+                .map(|(id, listed)| (id.clone(), listed.member.clone()))
+                .collect(),
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
@@ -218,7 +231,10 @@ impl Group {
         let members = self.members.iter().map(|(id, m)| m.profile.bytes(id) + m.assignment.len());
         let pending = self.pending.keys().map(|id| ENTRY_BYTES + id.len());
         let topics = self.topics.iter().map(|(topic, count)| topic_bytes(topic, *count));
-        GROUP_BYTES + self.consumers.bytes() + members.chain(pending).chain(topics).sum::<usize>()
+        let ids = self.transactions.iter().map(|(id, listed)| listed.bytes(id));
+        GROUP_BYTES
+            + self.consumers.bytes()
+            + members.chain(pending).chain(topics).chain(ids).sum::<usize>()
     }
 
     /// Whether it has no members, of either protocol.

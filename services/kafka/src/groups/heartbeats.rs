@@ -22,7 +22,7 @@ use super::{
     membership::{MAX_LABEL_BYTES, shortened},
     partitions,
     tenure::{coordinator, user},
-    unrecorded,
+    transactional, unrecorded,
 };
 use crate::{
     call::Call,
@@ -180,6 +180,9 @@ async fn serve(call: &Call, name: &str, heartbeat: &Heartbeat) -> Result<(Beat, 
     let (beat, _) = &answer;
     if beat.assignment.is_some() || beat.epoch < JOIN_EPOCH {
         coordinator.stored().await?;
+    }
+    if beat.assignment.as_ref().is_some_and(|partitions| !partitions.is_empty()) {
+        transactional::before_assignment(call, &coordinator, name, &heartbeat.member).await?;
     }
     Ok(answer)
 }

@@ -22,7 +22,7 @@ use super::{
     rebalance::Join,
     stored::{Profile, Protocol},
     tenure::{coordinator, user},
-    unrecorded,
+    transactional, unrecorded,
 };
 use crate::call::Call;
 
@@ -167,7 +167,9 @@ async fn sync(call: &Call, request: &SyncGroupRequest) -> Answer<Synced> {
             group.sync(who, protocol, &assignments, capacity, time.running)
         })
     })?;
-    durably(&coordinator, answer).await
+    let synced = durably(&coordinator, answer).await?;
+    transactional::before_sync(call, &coordinator, &request.group_id, who).await?;
+    Ok(synced)
 }
 
 pub(crate) async fn heartbeat(call: &Call, request: HeartbeatRequest) -> HeartbeatResponse {

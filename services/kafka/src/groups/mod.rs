@@ -13,6 +13,7 @@
 //! | `journal` | fencing, reading, appending to and trimming a log of groups |
 //! | `coordinator`, `tenure` | serving one log; taking it over and giving it up |
 //! | `discovery`, `membership`, `heartbeats`, `commit`, `committed`, `listing`, `description`, `deletion` | the requests |
+//! | `transactional` | TxnOffsetCommit, and waiting for the transactions that have offsets |
 //! | `forks` | ending memberships from before a promotion or a restore. Pure |
 //! | `handover` | taking the groups along to another site |
 //! | `unrecorded` | groups of which this site has only the offsets |
@@ -44,6 +45,7 @@ mod stored;
 mod tenure;
 #[cfg(test)]
 mod tests;
+mod transactional;
 mod unrecorded;
 
 use kafka_protocol::{ResponseError, protocol::StrBytes};
@@ -51,13 +53,16 @@ use kafka_protocol::{ResponseError, protocol::StrBytes};
 pub(crate) use self::{
     commit::offset_commit,
     committed::offset_fetch,
+    consumers::compile as compile_pattern,
     deletion::{delete_groups, offset_delete},
     description::{consumer_group_describe, describe_groups},
     discovery::find_coordinator,
     heartbeats::consumer_group_heartbeat,
     listing::list_groups,
     membership::{SESSION_TIMEOUT_MS, heartbeat, join_group, leave_group, sync_group},
+    names::cursor_name,
     tenure::{Groups, run},
+    transactional::{check_superseded, txn_offset_commit},
 };
 
 use crate::refusal::Refusal;

@@ -47,6 +47,9 @@ pub struct StoredGroup {
     pub has_guests: bool,
     #[prost(string, optional, tag = "14")]
     pub committer: Option<String>,
+    /// The member that has last sent offsets, by transactional id.
+    #[prost(btree_map = "string, string", tag = "20")]
+    pub transactions: BTreeMap<String, String>,
 }
 
 /// The leader epoch in which a group last used each partition of a topic.

@@ -23,7 +23,7 @@ fn hour() -> i64 {
     (seconds / 3600) as i64
 }
 
-pub(super) fn issue() -> i64 {
+pub(crate) fn issue() -> i64 {
     (hour() << RANDOM_BITS | rand::random_range(0..1_i64 << RANDOM_BITS)) & i64::MAX
 }
 
@@ -33,7 +33,7 @@ pub(super) fn is_old(id: i64) -> bool {
 }
 
 /// The name of a Kafka producer in logs. All gateways of all releases must agree on it.
-pub(super) fn stored(id: i64) -> ProducerId {
+pub(crate) fn stored(id: i64) -> ProducerId {
     let mut bytes = *b"kafka\0\0\0\0\0\0\0\0\0\0\0";
     bytes[8..].copy_from_slice(&id.to_be_bytes());
     ProducerId(bytes)

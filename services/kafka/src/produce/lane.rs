@@ -15,7 +15,10 @@ use quorate_client::{AppendAttempt, AppendPipe, Appended, Error, ErrorKind};
 use tokio::{sync::mpsc, time::Instant};
 
 use super::window::{Job, Memory, Producer, Step, Window};
-use crate::call::{Call, Caller, Gateway};
+use crate::{
+    call::{Call, Caller, Gateway},
+    transactions,
+};
 
 /// Maximum number of lanes of a connection whose last failure is remembered. Clients choose the keys.
 const MAX_FAILED: usize = 4096;
@@ -119,9 +122,14 @@ impl Driver {
                 (None, Some(Memory::Own(own))) => Producer::Own(*own),
                 (None, _) => Producer::Own(self.gateway.producers.spares.take(&key.log)),
             };
+            let client = if transactions::is_staging_log(&key.log) {
+                self.gateway.sites.client(self.gateway.sites.home())
+            } else {
+                &self.caller.client
+            };
             Box::new(Lane {
                 window: Window::new(producer, memory),
-                pipe: self.caller.client.append_pipe(&key.log),
+                pipe: client.append_pipe(&key.log),
                 attempts: VecDeque::new(),
                 awaited: Awaited::Nothing,
             })

@@ -21,14 +21,14 @@ mod window_tests;
 
 use std::time::Duration;
 
-use kafka_protocol::{
-    ResponseError,
-    messages::{InitProducerIdRequest, InitProducerIdResponse, TransactionalId},
-};
+use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, TransactionalId};
 
-pub(crate) use self::request::Pipeline;
 use self::{budget::Budget, ids::Spares};
-use crate::{call::Call, refusal::Refusal};
+pub(crate) use self::{
+    ids::{issue as issue_producer_id, stored as stored_producer},
+    request::Pipeline,
+};
+use crate::{call::Call, transactions};
 
 /// How long a gateway that stops waits for batches that it has accepted.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,25 +48,18 @@ impl Producers {
     }
 }
 
-/// Stores nothing. A producer that presents its previous id gets a new one, as from Kafka.
+/// Without a transactional id, it stores nothing: a producer that presents its previous id gets a new one, as from Kafka.
 pub(crate) async fn init_producer_id(
-    _call: &Call,
+    call: &Call,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let answer = InitProducerIdResponse::default();
-    match refuse_transaction(request.transactional_id.as_ref()) {
-        Ok(()) => answer.with_producer_id(ids::issue().into()).with_producer_epoch(0),
-        Err(refusal) => answer
-            .with_error_code(refusal.code())
-            .with_producer_id((-1).into())
-            .with_producer_epoch(-1),
+    if let Some(id) = transactional_id(request.transactional_id.as_ref()) {
+        return transactions::init_producer_id(call, id, &request).await;
     }
+    InitProducerIdResponse::default().with_producer_id(ids::issue().into()).with_producer_epoch(0)
 }
 
-fn refuse_transaction(id: Option<&TransactionalId>) -> Result<(), Refusal> {
-    if id.is_none_or(|id| id.is_empty()) {
-        return Ok(());
-    }
-    let code = ResponseError::TransactionalIdAuthorizationFailed;
-    Err(Refusal::new(code, "transactions are not supported"))
+/// Some clients send an empty id in place of none.
+fn transactional_id(id: Option<&TransactionalId>) -> Option<&str> {
+    id.map(|id| id.as_str()).filter(|id| !id.is_empty())
 }

@@ -20,6 +20,8 @@ pub(super) struct Stored {
     /// the log has forgotten where a piece is.
     pub first_offset: Option<u64>,
     pub timestamp_ms: u64,
+    /// The log had its first piece already.
+    pub is_repeated: bool,
 }
 
 pub(super) fn timed_out() -> Refusal {
@@ -44,7 +46,9 @@ pub(super) async fn of_batch(pieces: Vec<Outcome>, deadline: Instant) -> Result<
                 is_consecutive &= next_offset.is_none_or(|next| next == appended.first_offset);
                 next_offset = Some(appended.next_offset);
                 let first_offset = Some(appended.first_offset);
-                stored.get_or_insert(Stored { first_offset, timestamp_ms: appended.timestamp_ms });
+                let timestamp_ms = appended.timestamp_ms;
+                let is_repeated = appended.deduplicated || duplicate.is_some();
+                stored.get_or_insert(Stored { first_offset, timestamp_ms, is_repeated });
             }
             Err(failed) if failed.refusal.error == ResponseError::DuplicateSequenceNumber => {
                 duplicate = Some(failed);

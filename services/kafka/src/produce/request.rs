@@ -17,6 +17,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use quorate_client::Batch;
+use quorate_packing::kafka::TRANSACTIONAL;
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -28,7 +29,7 @@ use super::{
     ids::Sequence,
     lane::{Key, Lanes},
     outcome::{self, Outcome, Stored, timed_out},
-    refuse_transaction,
+    transactional_id,
     window::{Failed, GAP_TIMEOUT, Job},
 };
 use crate::{
@@ -36,6 +37,7 @@ use crate::{
     codec::{Header, Rules},
     refusal::Refusal,
     topics::{self, Partition},
+    transactions::{Open, Prediction},
 };
 
 /// Bounds on a request's timeout. Kafka ignores it unless `acks=all`, so some clients send 0.
@@ -68,7 +70,12 @@ struct Intake {
 /// A partition of a request.
 enum Pending {
     Refused(Refusal),
-    Queued { pieces: Vec<Outcome>, log_append_time: bool },
+    /// A batch with a prediction goes to a staging log.
+    Queued {
+        pieces: Vec<Outcome>,
+        log_append_time: bool,
+        prediction: Option<Prediction>,
+    },
 }
 
 /// A topic of a request.
@@ -96,6 +103,11 @@ impl Pipeline {
     ) -> BoxFuture<'static, ProduceResponse> {
         let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let deadline = Instant::now() + timeout.clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+        // Boxed, so that the future of every other request stays small.
+        let open = match transactional_id(request.transactional_id.as_ref()) {
+            Some(id) => Some(Box::pin(Open::read(&call, id)).await),
+            None => None,
+        };
         let mut found = look_up(&call, &request, deadline).await.into_iter();
         let mut topics = Vec::with_capacity(request.topic_data.len());
         let mut jobs = Vec::new();
@@ -109,7 +121,8 @@ impl Pipeline {
             for (data, found) in topic.partition_data.into_iter().zip(&mut found) {
                 let place = (name.as_str(), data.index);
                 let batch = data.records.unwrap_or_default();
-                let mut preparing = pin!(self.intake.prepare(&call, place, found, batch, deadline));
+                let mut preparing =
+                    pin!(self.intake.prepare(&call, place, found, batch, open.as_ref(), deadline));
                 let prepared = match poll!(&mut preparing) {
                     Poll::Ready(prepared) => prepared,
                     Poll::Pending => {
@@ -138,6 +151,7 @@ impl Intake {
         (topic, index): (&str, i32),
         found: Result<Partition, Refusal>,
         batch: Bytes,
+        open: Option<&Result<Open, Refusal>>,
         deadline: Instant,
     ) -> Result<Prepared, Refusal> {
         let header = match (Header::of(&batch).map_err(Refusal::from), &found) {
@@ -145,7 +159,12 @@ impl Intake {
             (Err(_), Err(refusal)) => return Err(refusal.clone()),
             (Err(refusal), Ok(_)) => return Err(refusal),
         };
-        let producer_id = Some(header.producer_id).filter(|id| *id >= 0);
+        let route = match header.attributes & TRANSACTIONAL {
+            0 => None,
+            _ => Some(Open::route(open, call, &header, found.as_ref().map_err(Refusal::clone)?)?),
+        };
+        let own_id = Some(header.producer_id).filter(|id| *id >= 0);
+        let producer_id = route.as_ref().map(|route| route.producer_id).or(own_id);
         let admitted = match &found {
             Ok(partition) => self.admit(call, partition, batch).await,
             Err(refusal) => Err(refusal.clone()),
@@ -166,6 +185,10 @@ impl Intake {
                 (partition.log, partition.incarnation, partition.rules.log_append_time)
             }
             Err(_) => (topics::log_name(topic, index).into(), 0, false),
+        };
+        let (log, incarnation, prediction) = match route {
+            Some(route) => (route.log, route.incarnation, Some(route.prediction)),
+            None => (log, incarnation, None),
         };
         let contents = match pieces {
             Ok(pieces) => pieces.into_iter().map(|piece| Ok((piece, incarnation))).collect(),
@@ -197,7 +220,7 @@ impl Intake {
             pieces.push(outcome);
             sequence = sequence.after(records);
         }
-        let pending = Pending::Queued { pieces, log_append_time };
+        let pending = Pending::Queued { pieces, log_append_time, prediction };
         Ok(Prepared { key: Key { log, producer_id }, jobs, pending })
     }
 
@@ -228,11 +251,12 @@ async fn look_up(
     request: &ProduceRequest,
     deadline: Instant,
 ) -> Vec<Result<Partition, Refusal>> {
-    let valid = refuse_transaction(request.transactional_id.as_ref()).and_then(|()| {
-        let invalid =
-            || Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1");
-        (-1..=1).contains(&request.acks).then_some(()).ok_or_else(invalid)
-    });
+    let invalid = || Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1");
+    let valid = (-1..=1).contains(&request.acks).then_some(()).ok_or_else(invalid);
+    let valid = match transactional_id(request.transactional_id.as_ref()) {
+        Some(_) => call.gateway.transactions.check_enabled().and(valid),
+        None => valid,
+    };
     let mut places = Vec::new();
     for (at, topic) in request.topic_data.iter().enumerate() {
         places.extend(topic.partition_data.iter().map(|data| (at, data.index)));
@@ -276,9 +300,12 @@ async fn answer(call: Call, topics: Vec<PendingTopic>, deadline: Instant) -> Pro
             let answer = PartitionProduceResponse::default().with_index(index);
             let failed = match pending {
                 Pending::Refused(refusal) => Failed { refusal, forgotten: false },
-                Pending::Queued { pieces, log_append_time } => {
+                Pending::Queued { pieces, log_append_time, prediction } => {
                     match outcome::of_batch(pieces, deadline).await {
-                        Ok(Stored { first_offset, timestamp_ms }) => {
+                        Ok(Stored { first_offset, timestamp_ms, is_repeated }) => {
+                            let predicted =
+                                prediction.map(|it| it.first_offset(&call.connection, is_repeated));
+                            let first_offset = predicted.or(first_offset);
                             let time_ms = if log_append_time { timestamp_ms as i64 } else { -1 };
                             let offset = first_offset.map_or(-1, u64::cast_signed);
                             let answer = answer.with_base_offset(offset);

@@ -9,11 +9,16 @@ use quorate_proto::patterns;
 pub(crate) enum Action {
     View,
     Read,
+    Append,
 }
 
 impl Action {
     fn is_allowed_by(self, rule: &AccessRule) -> bool {
-        let allows = |given: &String| given == "read" || (self == Self::View && given == "view");
+        let allows = |given: &String| match self {
+            Self::View => given == "read" || given == "view",
+            Self::Read => given == "read",
+            Self::Append => given == "append",
+        };
         rule.actions.iter().any(allows)
     }
 }

@@ -98,6 +98,18 @@ apis! {
     DescribeGroups 0..=6 => [Values(&Text), Since(3, &I8)];
     DeleteGroups 0..=3 => [Values(&Text)];
 
+    // Later versions are for brokers, or for the feature `transaction.version`, which is not announced.
+    AddPartitionsToTxn 0..=3 => [Text, I64, I16, Structs(&[Text, Values(&I32)])];
+    AddOffsetsToTxn 0..=4 => [Text, I64, I16, Text];
+    TxnOffsetCommit 0..=4 => [
+        Text, Text, I64, I16, Since(3, &I32), Since(3, &Text), Since(3, &Text),
+        Structs(&[Text, Structs(&[I32, I64, Since(2, &I32), Text])]),
+    ];
+    EndTxn 0..=4 => [Text, I64, I16, I8];
+    ListTransactions 0..=2 => [Values(&Text), Values(&I64), Since(1, &I64), Since(2, &Text)];
+    DescribeTransactions 0..=0 => [Values(&Text)];
+    DescribeProducers 0..=0 => [Structs(&[Text, Values(&I32)])];
+
     CreateTopics 0..=7 => [
         Structs(&[Text, I32, I16, Structs(&[I32, Values(&I32)]), Structs(&[Text, Text])]), I32,
         Since(1, &I8),

@@ -108,6 +108,9 @@ fn left_by_decoder(request: &Request) -> Option<usize> {
         OffsetFetch OffsetFetchRequest OffsetDelete OffsetDeleteRequest ListGroups ListGroupsRequest
         DescribeGroups DescribeGroupsRequest DeleteGroups DeleteGroupsRequest CreateTopics CreateTopicsRequest
         ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupDescribe ConsumerGroupDescribeRequest
+        AddPartitionsToTxn AddPartitionsToTxnRequest AddOffsetsToTxn AddOffsetsToTxnRequest
+        TxnOffsetCommit TxnOffsetCommitRequest EndTxn EndTxnRequest ListTransactions ListTransactionsRequest
+        DescribeTransactions DescribeTransactionsRequest DescribeProducers DescribeProducersRequest
         DeleteTopics DeleteTopicsRequest CreatePartitions CreatePartitionsRequest
         DeleteRecords DeleteRecordsRequest DescribeConfigs DescribeConfigsRequest
         AlterConfigs AlterConfigsRequest IncrementalAlterConfigs IncrementalAlterConfigsRequest

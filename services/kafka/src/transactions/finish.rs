@@ -1,0 +1,206 @@
+//! From the decision to the end of a commit. A gateway has at most one task for each commit, which goes on until the
+//! commit has ended, whether or not a request waits for it.
+
+use std::{collections::HashMap, convert::Infallible, future::pending, sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream};
+use kafka_protocol::ResponseError;
+use parking_lot::Mutex;
+use quorate_client::{Backoff, Client, Commit, ErrorKind};
+use quorate_kit::shell;
+use tokio::{
+    sync::{Semaphore, watch},
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    CONCURRENCY, leftovers,
+    publish::{self, Obstacle},
+    readiness,
+    row::{Offset, Row, State, Transaction},
+    store::{Entry, Seen},
+};
+use crate::{call::Gateway, groups, refusal::Refusal};
+
+/// How long a request waits. Its client then repeats it.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// A blocked commit is reported after the first of these times, and then at intervals of the second.
+const REPORT_AFTER: Duration = Duration::from_secs(3);
+const REPORT_EVERY: Duration = Duration::from_secs(30);
+/// Commits that have staged records in memory. Each has about two pieces.
+const PUBLISHERS: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finished {
+    /// This gateway has seen all records and offsets in their partitions.
+    Published,
+    /// Another gateway has finished it, or an operator has given it up.
+    Otherwise,
+}
+
+/// The commits that this gateway is working on.
+pub struct Commits {
+    running: Mutex<HashMap<(String, Transaction), watch::Receiver<Option<Finished>>>>,
+    memory: Semaphore,
+}
+
+impl Default for Commits {
+    fn default() -> Self {
+        Self { running: Mutex::default(), memory: Semaphore::new(PUBLISHERS) }
+    }
+}
+
+/// Works on the commit in this row, and waits a while for its end.
+pub async fn wait(gateway: &Arc<Gateway>, entry: &Entry, seen: Seen) -> Result<Finished, Refusal> {
+    let mut outcome = start(gateway, entry, seen);
+    let ended = timeout(REQUEST_TIMEOUT, outcome.wait_for(Option::is_some)).await;
+    ended.ok().and_then(|ended| *ended.ok()?).ok_or_else(|| {
+        Refusal::new(ResponseError::ConcurrentTransactions, "the commit is still being published")
+    })
+}
+
+/// Starts the task for the commit in this row, unless it is running.
+pub fn start(
+    gateway: &Arc<Gateway>,
+    entry: &Entry,
+    seen: Seen,
+) -> watch::Receiver<Option<Finished>> {
+    assert_eq!(seen.row.state(), State::Committing, "only a decided commit is published");
+    let key = (entry.id.clone(), seen.row.transaction());
+    let mut running = gateway.transactions.commits.running.lock();
+    if let Some(outcome) = running.get(&key) {
+        return outcome.clone();
+    }
+    let (sender, outcome) = watch::channel(None);
+    running.insert(key.clone(), outcome.clone());
+    let (gateway, entry) = (gateway.clone(), entry.clone());
+    tokio::spawn(async move {
+        let finished = finish(&gateway, &entry, &seen).await;
+        gateway.transactions.commits.running.lock().remove(&key);
+        sender.send_replace(Some(finished));
+    });
+    outcome
+}
+
+async fn finish(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Finished {
+    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+    let mut next_report = Instant::now() + REPORT_AFTER;
+    loop {
+        let why = match attempt(gateway, entry, seen).await {
+            Ok(finished) => return finished,
+            Err(why) => why,
+        };
+        if Instant::now() >= next_report {
+            next_report = Instant::now() + REPORT_EVERY;
+            gateway.report(&format!("the commit of {:?} is waiting: {why}", entry.id));
+        }
+        sleep(backoff.next_pause(rand::random())).await;
+    }
+}
+
+async fn attempt(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Result<Finished, String> {
+    let row = &seen.row;
+    let transaction = row.transaction();
+    // A busy producer's leftovers are deleted along the way, so that forgetting them takes no write of its own.
+    let mut deleted = Vec::new();
+    let cleaning = async {
+        // The sweep repeats what fails here, and reports it.
+        let _ = leftovers::delete_all(gateway, &entry.table, &row.leftovers, &mut deleted).await;
+        pending::<Infallible>().await
+    };
+    let published = tokio::select! {
+        published = publish_all(gateway, entry, row) => published,
+        never = cleaning => match never {},
+    };
+    let (finished, is_given_up) = match published {
+        Ok(()) => (Finished::Published, false),
+        Err(Obstacle::Overtaken) => return Ok(Finished::Otherwise),
+        Err(Obstacle::StagingGone) => (Finished::Otherwise, true),
+        Err(Obstacle::Blocked(why)) => return blocked(entry, row, &why).await,
+    };
+    let close = |row: &mut Row| {
+        row.forget_leftovers(&deleted);
+        if is_given_up { row.give_up(transaction) } else { row.complete(transaction) }
+    };
+    let closed = entry.apply(seen.clone(), close).await.map_err(|refusal| refusal.message)?;
+    if is_given_up && closed.row.is_in(State::Aborted, transaction) {
+        gateway.report(&format!(
+            "gave up the commit of {:?}, because its staging log has been deleted: some of its records may \
+             be missing",
+            entry.id
+        ));
+    }
+    Ok(finished)
+}
+
+/// Explains why the commit waits, unless it has ended in the meantime.
+async fn blocked(entry: &Entry, row: &Row, why: &str) -> Result<Finished, String> {
+    let current = entry.read().await.map_err(|_| why.to_owned())?;
+    if !current.row.is_in(State::Committing, row.transaction()) {
+        return Ok(Finished::Otherwise);
+    }
+    let log = row.staging.map(|staging| entry.table.staging_log(staging.nonce));
+    let advice = log.map(|log| {
+        let log = shell::operand(&log);
+        format!(". To give it up and lose its unpublished records, run `quorate log delete {log}`")
+    });
+    Err(format!("{why}{}", advice.unwrap_or_default()))
+}
+
+/// The records come first, so that a consumer that continues at a committed offset has skipped nothing.
+async fn publish_all(gateway: &Gateway, entry: &Entry, row: &Row) -> Result<(), Obstacle> {
+    let client = readiness::client_of(gateway, &row.principal)?;
+    publish::records(entry, row, &client, &gateway.transactions.commits.memory).await?;
+    let mut offsets = Vec::new();
+    for (group, pending) in &row.groups {
+        offsets.extend(pending.offsets.iter().map(|(log, offset)| (group, log, offset)));
+    }
+    let commits = stream::iter(0..offsets.len()).map(|at| {
+        let (group, log, offset) = offsets[at];
+        commit_offset(gateway, &client, group, log, offset)
+    });
+    let results: Vec<_> = commits.buffer_unordered(CONCURRENCY).collect().await;
+    let committed = results.into_iter().collect::<Result<(), Obstacle>>();
+    // An offset that can't be committed is given up in the same way as records.
+    if committed.is_err()
+        && let Some(staging) = row.staging
+        && matches!(entry.table.end_of(staging).await, Ok(None))
+    {
+        return Err(Obstacle::StagingGone);
+    }
+    committed
+}
+
+async fn commit_offset(
+    gateway: &Gateway,
+    client: &Client,
+    group: &str,
+    log: &str,
+    offset: &Offset,
+) -> Result<(), Obstacle> {
+    let mut commit = Commit {
+        offset: offset.offset,
+        epoch: offset.epoch,
+        state: offset.metadata.clone(),
+        incarnation: Some(offset.incarnation),
+    };
+    let cursor = groups::cursor_name(group);
+    let mut result = client.commit_cursor(log, &cursor, &commit).await;
+    if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::LogRecreated) {
+        commit.incarnation = publish::successor(client, log, offset.incarnation).await?;
+        if commit.incarnation.is_none() {
+            return Ok(());
+        }
+        result = client.commit_cursor(log, &cursor, &commit).await;
+    }
+    match result {
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::LogNotFound => Ok(()),
+        Err(error) if error.kind() == ErrorKind::ClaimLost => {
+            groups::check_superseded(gateway, client, group, log).await.map_err(Obstacle::Blocked)
+        }
+        Err(error) => Err(Obstacle::at(log, &error)),
+    }
+}

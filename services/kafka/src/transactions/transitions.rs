@@ -1,0 +1,363 @@
+//! Every change of a row. No I/O, no clock. A row that has refused a change is discarded, not stored.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError as Error;
+use prost::Message;
+use quorate_client::MAX_RECORD_BYTES;
+
+use super::{
+    names,
+    row::{Leftover, Offset, Place, Producer, Row, Staging, State, Target, Transaction},
+};
+use crate::refusal::Refusal;
+
+pub const MAX_PARTITIONS: usize = 2000;
+/// Requests can't make a row larger than this. The rest is for its key, and for changes that can't be refused.
+pub const MAX_ROW_BYTES: usize = MAX_RECORD_BYTES / 8 * 7;
+/// No connection has this id.
+pub const NO_CONNECTION: u64 = 0;
+/// The highest epoch that a producer gets. Fencing it still fits into Kafka's 16 bits.
+pub const LAST_EPOCH: i32 = i16::MAX as i32 - 1;
+
+/// Who sent a request about a transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct Sender<'a> {
+    pub principal: &'a str,
+    pub producer: Producer,
+}
+
+/// The connection of a request that may be late.
+#[derive(Clone, Copy, Debug)]
+pub struct Via {
+    pub connection: u64,
+    /// The transaction in which this connection was last told to repeat such a request.
+    pub challenged_in: Option<Transaction>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Init<'a> {
+    pub principal: &'a str,
+    pub administrator: bool,
+    /// What a running producer presents to raise its own epoch.
+    pub presented: Option<Producer>,
+    pub timeout_ms: u32,
+    pub connection: u64,
+    /// In case that a new producer id is needed.
+    pub fresh_id: i64,
+}
+
+/// A staging log and its end, read after the row.
+#[derive(Clone, Copy, Debug)]
+pub struct StagingEnd {
+    pub staging: Staging,
+    pub next_offset: u64,
+}
+
+fn fenced() -> Refusal {
+    let message = "the producer is fenced: another one has taken its id, or its transaction was aborted by a \
+                   timeout, a rebalance, a restore or a switch of sites";
+    Refusal::new(Error::ProducerFenced, message)
+}
+
+fn still_committing() -> Refusal {
+    Refusal::new(Error::ConcurrentTransactions, "the previous commit is still being published")
+}
+
+impl Row {
+    pub fn is_visible_to(&self, principal: &str, administrator: bool) -> bool {
+        administrator || self.owner.is_empty() || self.owner == principal
+    }
+
+    fn belongs_to(owner: &str) -> Refusal {
+        let message = format!("the id is in use by the principal {owner:?}; choose another one");
+        Refusal::new(Error::TransactionalIdAuthorizationFailed, message)
+    }
+
+    /// InitProducerId. Returns the producer's id and epoch.
+    pub fn init(&mut self, init: Init<'_>) -> Result<Producer, Refusal> {
+        if !self.is_visible_to(init.principal, init.administrator) {
+            return Err(Self::belongs_to(&self.owner));
+        }
+        if let (Some(current), Some(presented)) = (self.producer, init.presented)
+            && presented != current
+        {
+            return if self.previous == Some(presented) { Ok(current) } else { Err(fenced()) };
+        }
+        if self.state() == State::Committing {
+            return Err(still_committing());
+        }
+        self.fence();
+        let raised = self.producer.filter(|producer| producer.epoch <= LAST_EPOCH);
+        let producer = raised.unwrap_or(Producer { id: init.fresh_id, epoch: 0 });
+        self.producer = Some(producer);
+        self.previous = init.presented;
+        if self.owner.is_empty() {
+            self.owner = init.principal.to_owned();
+        }
+        self.principal = init.principal.to_owned();
+        self.timeout_ms = init.timeout_ms;
+        self.ending_connection = init.connection;
+        self.offsets_connection = None;
+        self.set_state(State::Empty);
+        Ok(producer)
+    }
+
+    /// Checks that a request is from the current producer.
+    pub fn check(&self, sender: Sender<'_>) -> Result<(), Refusal> {
+        let Some(producer) = self.producer.filter(|own| own.id == sender.producer.id) else {
+            let message = "the producer is unknown: its id has expired, or another site has taken over; \
+                           initialize it again";
+            return Err(Refusal::new(Error::InvalidProducerIdMapping, message));
+        };
+        if producer != sender.producer {
+            return Err(fenced());
+        }
+        if self.principal != sender.principal {
+            return Err(Self::belongs_to(&self.principal));
+        }
+        Ok(())
+    }
+
+    /// Checks that a request is from the current producer, and that it has a transaction.
+    pub fn check_open(&self, sender: Sender<'_>) -> Result<(), Refusal> {
+        self.check(sender)?;
+        if self.state() != State::Open {
+            return Err(Refusal::new(Error::InvalidTxnState, "no transaction is open"));
+        }
+        Ok(())
+    }
+
+    /// Opens a transaction, unless one is open.
+    pub fn open(&mut self, sender: Sender<'_>, now_ms: i64) -> Result<(), Refusal> {
+        self.check(sender)?;
+        match self.state() {
+            State::Open => {}
+            State::Committing => return Err(still_committing()),
+            State::Empty | State::Committed | State::Aborted => {
+                self.number += 1;
+                self.started_ms = now_ms;
+                self.set_state(State::Open);
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins the open transaction's range in a staging log.
+    pub fn stage_from(&mut self, end: StagingEnd) {
+        assert!(self.state() == State::Open && self.targets.is_empty(), "a range begins once");
+        if self.staging != Some(end.staging) {
+            self.retire_staging();
+            self.staging = Some(end.staging);
+        }
+        self.staged_from = end.next_offset;
+    }
+
+    /// Adds partitions to the open transaction.
+    pub fn add_targets(&mut self, targets: BTreeMap<String, Target>) -> Result<(), Refusal> {
+        assert!(self.state() == State::Open && self.staging.is_some(), "its range has begun");
+        for (log, target) in targets {
+            self.targets.entry(log).or_insert(target);
+        }
+        if self.targets.len() > MAX_PARTITIONS {
+            let message = format!(
+                "a transaction can write to at most {MAX_PARTITIONS} partitions; commit more often"
+            );
+            return Err(Refusal::new(Error::PolicyViolation, message));
+        }
+        let mut tags = BTreeMap::new();
+        for log in self.targets.keys() {
+            if let Some(other) = tags.insert(names::tag(log), log) {
+                let message = format!(
+                    "the names {log} and {other} have the same hash; write to them in separate transactions"
+                );
+                return Err(Refusal::new(Error::PolicyViolation, message));
+            }
+        }
+        self.check_size(Error::PolicyViolation)
+    }
+
+    /// Allows the open transaction to commit a group's offsets.
+    pub fn add_group(&mut self, group: &str) -> Result<(), Refusal> {
+        assert_eq!(self.state(), State::Open, "a group joins an open transaction");
+        self.groups.entry(group.to_owned()).or_default();
+        self.check_size(Error::PolicyViolation)
+    }
+
+    /// TxnOffsetCommit.
+    pub fn add_offsets(
+        &mut self,
+        sender: Sender<'_>,
+        via: Via,
+        (group, member): (&str, &str),
+        offsets: &BTreeMap<String, Offset>,
+    ) -> Result<(), Refusal> {
+        self.check_open(sender)?;
+        self.check_timely(self.offsets_connection.unwrap_or(via.connection), via)?;
+        self.offsets_connection = Some(via.connection);
+        let Some(pending) = self.groups.get_mut(group) else {
+            let message = "the group has not been added to the transaction";
+            return Err(Refusal::new(Error::InvalidTxnState, message));
+        };
+        pending.member = member.to_owned();
+        for (log, offset) in offsets {
+            if pending.offsets.get(log).is_none_or(|earlier| earlier.epoch <= offset.epoch) {
+                pending.offsets.insert(log.clone(), offset.clone());
+            }
+        }
+        self.check_size(Error::InvalidCommitOffsetSize)
+    }
+
+    /// EndTxn. `staged_to` is the end of the staging log, if the transaction has partitions and the log is intact.
+    /// Afterwards the state is the outcome, which can be `Aborted` although a commit was requested.
+    pub fn end(
+        &mut self,
+        sender: Sender<'_>,
+        via: Via,
+        commit: bool,
+        staged_to: Option<u64>,
+    ) -> Result<(), Refusal> {
+        self.check(sender)?;
+        match (self.state(), commit) {
+            (State::Open, _)
+            | (State::Committing | State::Committed, true)
+            | (State::Aborted, false) => {}
+            (state, _) => {
+                let verb = if commit { "commit" } else { "abort" };
+                let message = format!("there is no transaction to {verb}: the state is {state:?}");
+                return Err(Refusal::new(Error::InvalidTxnState, message));
+            }
+        }
+        // A repetition takes over too, because another one may still be on its way on the previous connection.
+        self.check_timely(self.ending_connection, via)?;
+        self.ending_connection = via.connection;
+        if self.state() != State::Open {
+            return Ok(());
+        }
+        if staged_to.is_none() && !self.targets.is_empty() {
+            self.fence();
+            return Ok(());
+        }
+        self.staged_to = staged_to.unwrap_or(self.staged_from);
+        if commit {
+            self.set_state(State::Committing);
+        } else {
+            // The client may have given up on a TxnOffsetCommit without closing that connection.
+            self.offsets_connection = Some(NO_CONNECTION);
+            self.close(State::Aborted);
+        }
+        Ok(())
+    }
+
+    /// A request on which its client has given up could take effect in the next transaction. So only one connection is
+    /// trusted. Another one takes over by repeating its request within one transaction, which proves that the client
+    /// still waits for it.
+    fn check_timely(&self, trusted: u64, via: Via) -> Result<(), Refusal> {
+        if via.connection == trusted || via.challenged_in == Some(self.transaction()) {
+            return Ok(());
+        }
+        let message = "the request has come on a new connection; repeat it there";
+        Err(Refusal::new(Error::CoordinatorLoadInProgress, message))
+    }
+
+    fn check_size(&self, error: Error) -> Result<(), Refusal> {
+        if self.encoded_len() <= MAX_ROW_BYTES {
+            return Ok(());
+        }
+        let message = format!(
+            "the names of the transaction's partitions, and its offsets with their metadata, exceed \
+             {MAX_ROW_BYTES} bytes; commit more often"
+        );
+        Err(Refusal::new(error, message))
+    }
+
+    /// Everything of this commit has been published.
+    pub fn complete(&mut self, transaction: Transaction) {
+        if self.is_in(State::Committing, transaction) {
+            self.close(State::Committed);
+        }
+    }
+
+    /// An operator has deleted the staging log of this commit.
+    pub fn give_up(&mut self, transaction: Transaction) {
+        if self.is_in(State::Committing, transaction) {
+            self.close(State::Committed);
+            self.set_state(State::Aborted);
+            self.fence();
+        }
+    }
+
+    /// Aborts this transaction against its producer's will, unless it has been decided.
+    pub fn abort(&mut self, transaction: Transaction) {
+        if self.is_in(State::Open, transaction) {
+            self.fence();
+        }
+    }
+
+    /// Stops further staging in this transaction.
+    pub fn mark_over_quota(&mut self, transaction: Transaction) {
+        self.is_over_quota |= self.is_in(State::Open, transaction);
+    }
+
+    /// Gives up the staging log, if no transaction has followed this one.
+    pub fn retire_idle_staging(&mut self, last: Transaction) {
+        if !self.is_unfinished() && self.transaction() == last {
+            self.retire_staging();
+        }
+    }
+
+    pub fn forget_leftovers(&mut self, deleted: &[Leftover]) {
+        self.leftovers.retain(|leftover| !deleted.contains(leftover));
+    }
+
+    /// The row is read at `place`. If it was written elsewhere, its producer may be in the middle of a transaction
+    /// that the row doesn't know, and must not commit the rest of it.
+    pub fn arrive_at(&mut self, place: Place) {
+        if self.place != place {
+            self.place = place;
+            self.fence();
+        }
+    }
+
+    /// Raises the epoch, and aborts an open transaction.
+    fn fence(&mut self) {
+        if let Some(producer) = &mut self.producer {
+            producer.epoch = producer.epoch.saturating_add(1);
+        }
+        self.previous = None;
+        if self.state() == State::Committing {
+            return;
+        }
+        // Batches of the old epoch may still arrive in the staging log.
+        self.retire_staging();
+        if self.state() == State::Open {
+            self.close(State::Aborted);
+        }
+    }
+
+    fn close(&mut self, outcome: State) {
+        let targets = std::mem::take(&mut self.targets);
+        if let Some(Staging { nonce, .. }) = self.staging.filter(|_| !targets.is_empty()) {
+            // The new entry trims at least as far as the earlier ones.
+            self.leftovers.retain(|earlier| earlier.nonce != nonce || !earlier.logs.is_empty());
+            let logs = targets.into_keys().filter(|_| outcome == State::Committed).collect();
+            self.leftovers.push(Leftover {
+                nonce,
+                trim_to: Some(self.staged_to),
+                number: self.number,
+                logs,
+                principal: self.principal.clone(),
+            });
+        }
+        self.groups.clear();
+        self.is_over_quota = false;
+        self.set_state(outcome);
+    }
+
+    fn retire_staging(&mut self) {
+        assert_ne!(self.state(), State::Committing, "a commit keeps its staging log");
+        if let Some(Staging { nonce, .. }) = self.staging.take() {
+            self.leftovers.push(Leftover { nonce, ..Leftover::default() });
+        }
+    }
+}
