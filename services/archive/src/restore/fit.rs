@@ -1,6 +1,6 @@
 //! How the logs fit into the target: its own logs, its links, its groups, and an earlier restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_client::{LogInfo, copy::LinkRole};
 use quorate_kit::exit::Failure;
@@ -18,8 +18,10 @@ use super::{
     target::Target,
 };
 
-/// The only logs of Kafka's gateways that are of use in another cluster.
+/// Of the logs of Kafka's gateways, only these and those of transactions are of use in another cluster.
 const KAFKA_GROUPS: &str = "_kafka/groups/";
+/// Tables named `{N}`, and their staging logs `{N}/NAME`.
+const KAFKA_TRANSACTIONS: &str = "_kafka/txn/";
 
 /// Leaves out the gateways' logs that the target has or doesn't need, unless `--logs` names them.
 pub(super) fn skip_gateway_logs(
@@ -34,9 +36,13 @@ pub(super) fn skip_gateway_logs(
     let is_ours = |log: &Log| {
         target.logs.get(&log.name).map(|other| other.incarnation == label.incarnation(&log.name))
     };
-    logs.retain(|log| {
-        !is_optional(log) || log.info.name.starts_with(KAFKA_GROUPS) || is_ours(log) == Some(true)
-    });
+    let is_useful = |log: &Log| {
+        [KAFKA_GROUPS, KAFKA_TRANSACTIONS].iter().any(|prefix| log.info.name.starts_with(prefix))
+    };
+    logs.retain(|log| !is_optional(log) || is_useful(log) || is_ours(log) == Some(true));
+    let foreign = logs.iter().filter(|log| is_optional(log) && is_ours(log) == Some(false));
+    let foreign_tables = foreign.filter_map(transactions_table).map(str::to_owned).collect();
+    skip_transactions(logs, &foreign_tables, notes);
     let count = logs.len();
     logs.retain(|log| !is_optional(log) || is_ours(log) != Some(false));
     if logs.len() < count {
@@ -45,6 +51,33 @@ pub(super) fn skip_gateway_logs(
              offsets are restored with their topics"
         ));
     }
+}
+
+/// The table of Kafka's transactions that the log is, or belongs to.
+fn transactions_table(log: &Log) -> Option<&str> {
+    log.info.name.strip_prefix(KAFKA_TRANSACTIONS)?.split('/').next()
+}
+
+/// Leaves out the tables that the target has, with their staging logs, and says what can happen to the last commits.
+fn skip_transactions(logs: &mut Vec<Log>, foreign: &BTreeSet<String>, notes: &mut Vec<String>) {
+    let is_staging = |log: &&Log| transactions_table(log).is_some() && log.info.table.is_none();
+    let is_foreign = |log: &Log| transactions_table(log).is_some_and(|it| foreign.contains(it));
+    let staging: Vec<&Log> = logs.iter().filter(is_staging).collect();
+    if staging.iter().any(|log| is_foreign(log)) {
+        notes.push(format!(
+            "the target keeps the tables {KAFKA_TRANSACTIONS}* of its own Kafka gateways, so a transaction \
+             that was being committed may stay incomplete; restore before any gateway starts"
+        ));
+    } else if let Some(first) = staging.first()
+        && logs.iter().any(|log| log.info.group != first.info.group)
+    {
+        notes.push(
+            "each group is restored to its own moment, so the last Kafka transactions may be incomplete, \
+             or be repeated by their applications"
+                .to_owned(),
+        );
+    }
+    logs.retain(|log| !is_foreign(log));
 }
 
 /// Refuses names that only a link may write to.

@@ -110,6 +110,15 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
             .at("the switch has not begun, and the other site is still the source"),
         _ => sites.failure(error).at("the switch is unfinished, so there may be no writing site"),
     })?;
+    // One may have begun after the checks. The old site may be off by now, which must not fail the command.
+    if switched.paused.is_some()
+        && let Ok(Some(ids)) = checks::transactions::unfinished(&other.client).await
+    {
+        output.remark(&format!(
+            "these Kafka transactions were unfinished at the old site: {ids}. Open ones are lost, and \
+             one that was being committed may have reached only some of its partitions"
+        ));
+    }
     let moved =
         async { Site::read(&here.client, &args.name, true).await?.complete()?.list().await };
     let moved = moved.await.map_err(|error| {

@@ -56,7 +56,7 @@ fn next_to(neighbour: &str, name: &str) -> String {
     format!("{}{{{tag}}}", name.replace(['{', '}'], ""))
 }
 
-fn groups_of(log: &Log) -> impl Iterator<Item = &str> {
+pub(super) fn groups_of(log: &Log) -> impl Iterator<Item = &str> {
     log.cursors.keys().filter_map(|name| name.strip_prefix(KAFKA_CURSOR_PREFIX))
 }
 

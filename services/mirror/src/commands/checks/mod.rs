@@ -6,10 +6,12 @@
 //! | `nodes` | health, age, format level, space |
 //! | `logs` | topics, dead letters, atomic appends, consumer groups, cursors, archive reads |
 //! | `principals` | whether the applications may work at the mirror |
+//! | `transactions` | Kafka's unfinished transactions |
 
 mod logs;
 mod nodes;
 mod principals;
+pub mod transactions;
 
 use std::{fmt::Display, time::Duration};
 
@@ -138,6 +140,7 @@ impl Checks<'_> {
         self.dead_letters(&mut report);
         self.atomic_appends(&mut report);
         self.groups(&mut report).await?;
+        self.transactions(&mut report).await?;
         self.cursors(&mut report);
         self.principals(&mut report).await;
         self.format_level(&mut report);
