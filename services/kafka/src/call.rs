@@ -7,7 +7,7 @@ use quorate_client::{Client, Level};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
-    brokers::Brokers,
+    brokers::{Brokers, Health},
     fetch::Fetcher,
     groups::Groups,
     produce::Producers,
@@ -30,6 +30,7 @@ pub(crate) struct Gateway {
     pub reporter: Reporter,
     pub callers: Callers,
     pub brokers: Brokers,
+    pub health: Health,
     pub topics: Topics,
     pub defaults: Defaults,
     pub announced: Announced,
@@ -41,6 +42,12 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
+    /// Whether producers can do without the names of topics. A gateway of version 0.8.0 tells them
+    /// no ids, and such a node doesn't list a topic for a caller that may only append to it.
+    pub fn may_produce_by_id(&self) -> bool {
+        !self.brokers.has_old_gateway() && !self.health.findings().has_old_node
+    }
+
     /// Tells the operator about a problem that no client is told about.
     pub fn report(&self, text: &str) {
         self.reporter.report(text);

@@ -142,7 +142,8 @@ impl Requests<'_> {
                 ApiKey::Produce => dispatch::produce(&mut pipeline, call, request).await?,
                 ApiKey::ListOffsets => start(dispatch::other(call, request)?),
                 ApiKey::ApiVersions => {
-                    Box::pin(std::future::ready(wire::api_versions(&request).map(Outgoing::from)))
+                    let answer = wire::api_versions(&request, call.gateway.may_produce_by_id());
+                    Box::pin(std::future::ready(answer.map(Outgoing::from)))
                 }
                 _ => dispatch::other(call, request)?,
             };

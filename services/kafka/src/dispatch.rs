@@ -9,7 +9,7 @@ use crate::{
     fetch, groups,
     produce::{self, Pipeline},
     refusal::Refusal,
-    topics, transactions,
+    tools, topics, transactions,
     wire::{Closed, Outgoing, Request},
 };
 
@@ -45,15 +45,26 @@ fn check_unanswered(answer: &ProduceResponse) -> Result<(), Closed> {
     Err(Closed::Because(format!("a batch with acks=0 failed with error {code}: {message}")))
 }
 
+fn unlisted(why: Refusal) -> Closed {
+    Closed::Because(format!("the topics can't be listed: {}", why.message))
+}
+
 /// The answer to any other request of an authenticated caller. Nothing happens until it is awaited.
 pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
     if request.key == ApiKey::Metadata {
         let ((client_id, message), reply) = (request.decode()?, request.reply());
         return Ok(Box::pin(async move {
-            // These versions have no error for the whole request, and an empty list would mean that all topics are gone.
+            // It has no error that clients accept for the whole request, and an empty list would mean that all topics are gone.
             let answer = topics::metadata(&Call { client_id, ..call }, message).await;
-            let failed = |why: Refusal| format!("the topics can't be listed: {}", why.message);
-            reply.encode(&answer.map_err(failed).map_err(Closed::Because)?).map(Outgoing::from)
+            reply.encode(&answer.map_err(unlisted)?).map(Outgoing::from)
+        }));
+    }
+    if request.key == ApiKey::DescribeTopicPartitions {
+        let ((client_id, message), reply) = (request.decode()?, request.reply());
+        let call = Call { client_id, ..call };
+        return Ok(Box::pin(async move {
+            let answer = topics::describe_topic_partitions(&call, message).await;
+            reply.encode(&answer.map_err(unlisted)?).map(Outgoing::from)
         }));
     }
     if request.key == ApiKey::Fetch {
@@ -102,6 +113,23 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
         ListTransactions => transactions::list_transactions,
         DescribeTransactions => transactions::describe_transactions,
         DescribeProducers => transactions::describe_producers,
+        DescribeLogDirs => topics::describe_log_dirs,
+        AlterReplicaLogDirs => topics::alter_replica_log_dirs,
+        ElectLeaders => topics::elect_leaders,
+        ListPartitionReassignments => topics::list_partition_reassignments,
+        AlterPartitionReassignments => topics::alter_partition_reassignments,
+        DescribeCluster => tools::describe_cluster,
+        DescribeQuorum => tools::describe_quorum,
+        ListConfigResources => tools::list_config_resources,
+        UpdateFeatures => tools::update_features,
+        UnregisterBroker => tools::unregister_broker,
+        DescribeAcls => tools::describe_acls,
+        CreateAcls => tools::create_acls,
+        DeleteAcls => tools::delete_acls,
+        DescribeClientQuotas => tools::describe_client_quotas,
+        AlterClientQuotas => tools::alter_client_quotas,
+        DescribeUserScramCredentials => tools::describe_user_scram_credentials,
+        AlterUserScramCredentials => tools::alter_user_scram_credentials,
         CreateTopics => topics::create_topics,
         DeleteTopics => topics::delete_topics,
         CreatePartitions => topics::create_partitions,

@@ -11,6 +11,7 @@
 //! | `sites` | which of several sites has the gateways' own logs |
 //! | `brokers` | which gateways are alive, and which one has a partition or a group |
 //! | `topics` | topics as logs: metadata, creation, deletion and settings |
+//! | `tools` | the requests of tools about the cluster, ACLs, quotas and SCRAM |
 //! | `codec` | Kafka's record batches, both ways |
 //! | `produce`, `fetch` | appending and reading |
 //! | `groups` | consumer groups and their offsets |
@@ -30,6 +31,7 @@ mod report;
 mod security;
 mod server;
 mod sites;
+mod tools;
 mod topics;
 mod transactions;
 mod wire;

@@ -19,7 +19,7 @@ use tokio::{
 
 use crate::{
     args::KafkaArgs,
-    brokers::{Address, Brokers},
+    brokers::{Address, Brokers, Options},
     call::Gateway,
     connection::{self, Peer, Shared},
     groups,
@@ -71,9 +71,10 @@ pub fn run<'a>(
         let tls = Tls::open(args, global, &advertised.host)?.map(Arc::new);
         let global = &sort_endpoints(global).await;
         let own = sdk::listening_client(global, |_| {})?;
+        let options = Options { tls: tls.is_some(), require_token };
         let mut interrupted = std::pin::pin!(interrupt());
         let Joined { who, sites, origin, brokers, defaults } = tokio::select! {
-            joined = join(&own, (address, &advertised), args.broker_id, output) => joined?,
+            joined = join(&own, (address, &advertised), args.broker_id, options, output) => joined?,
             failure = &mut interrupted => return Err(failure),
         };
         let broker_id = brokers.own_id();
@@ -87,6 +88,7 @@ pub fn run<'a>(
             reporter: Reporter::new(output),
             callers,
             brokers,
+            health: Default::default(),
             topics: Default::default(),
             defaults,
             upgrades: Default::default(),
@@ -115,6 +117,7 @@ pub fn run<'a>(
             never = accept(listener, tls.as_ref(), &shared) => match never {},
             never = coordinate(&gateway) => match never {},
             never = maintain_defaults(&gateway) => match never {},
+            never = gateway.health.follow(&gateway) => match never {},
             never = reloading => match never {},
             _ = interrupted => {}
         }
@@ -153,6 +156,7 @@ async fn join(
     own: &Client,
     addresses: (SocketAddr, &Address),
     id: Option<i32>,
+    options: Options,
     output: Output,
 ) -> Result<Joined, Failure> {
     let (mut said, mut taken_since) = (String::new(), None);
@@ -161,7 +165,7 @@ async fn join(
             let (sites, origin) = Sites::find(own).await?;
             let home = sites.client(sites.home());
             let who = home.who_am_i().await?;
-            let brokers = Brokers::join(home, addresses, id).await?;
+            let brokers = Brokers::join(home, addresses, id, options).await?;
             let defaults = Defaults::read(home).await?;
             Ok(brokers.map(|brokers| Joined { who, sites, origin, brokers, defaults }))
         };

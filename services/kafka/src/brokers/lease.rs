@@ -17,7 +17,11 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::{sync::watch, time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::{Address, Broker, Brokers, outage::Outage};
+use super::{
+    Address, Broker, Brokers,
+    options::{Options, cursor_name},
+    outage::Outage,
+};
 use crate::{report::Reporter, sites::MOVE_WITHIN};
 
 pub(crate) const LOG: &str = "_kafka/brokers";
@@ -69,6 +73,10 @@ pub(super) struct Lease {
     client: Mutex<Client>,
     address: String,
     options: ClaimOptions,
+    /// What the other gateways are told.
+    pub published: Options,
+    /// The log's incarnation and the claim for which they have been told.
+    published_for: Mutex<Option<(u64, u64)>>,
     /// The claim, and the boot time until which it is certainly live.
     held: Mutex<Option<(Acknowledgement, Duration)>>,
     outage: Mutex<Outage>,
@@ -145,7 +153,26 @@ impl Lease {
         }
         *self.held.lock() = Some((held, asked + RELIABLE));
         self.outage.lock().end();
+        self.publish(id, claimed.incarnation, claim).await?;
         Ok(true)
+    }
+
+    /// Stores the gateway's options, once for each claim on its id.
+    async fn publish(&self, id: i32, incarnation: u64, lease_claim: u64) -> Result<(), Error> {
+        if *self.published_for.lock() == Some((incarnation, lease_claim)) {
+            return Ok(());
+        }
+        let (log, cursor) = (LOG.to_owned(), cursor_name(id));
+        // A predecessor that died at this step holds the cursor for a moment. The next renewal tries again.
+        let Some(claim) = self.client().claim(LOG, &cursor, &self.options).await?.claim else {
+            return Ok(());
+        };
+        let state = Some(self.published.state(lease_claim).into());
+        let stored =
+            Acknowledgement { log, cursor, claim, state, release: true, ..Default::default() };
+        self.client().acknowledge(&stored).await?;
+        *self.published_for.lock() = Some((incarnation, lease_claim));
+        Ok(())
     }
 }
 
@@ -162,6 +189,7 @@ impl Brokers {
         client: &Client,
         (listen, address): (SocketAddr, &Address),
         id: Option<i32>,
+        published: Options,
     ) -> Result<Result<Self, i32>, Error> {
         create_log(client).await?;
         let text = address.to_string();
@@ -185,6 +213,8 @@ impl Brokers {
             client,
             address: text,
             options,
+            published,
+            published_for: Mutex::default(),
             held: Mutex::default(),
             outage: Mutex::default(),
         };
@@ -196,6 +226,7 @@ impl Brokers {
             live: watch::Sender::new(Arc::new(vec![me])),
             id: id.into(),
             moved: Mutex::default(),
+            others: Mutex::default(),
             lease,
         };
         brokers.list().await?;
@@ -205,6 +236,7 @@ impl Brokers {
     /// Turns to another site. The lease at the old one expires, and [`Self::maintain`] takes one here.
     pub fn move_to(&self, site: &Client) {
         *self.lease.client.lock() = site.with_timeout(RELIABLE);
+        *self.lease.published_for.lock() = None;
         *self.moved.lock() = Some(time::Instant::now());
     }
 
@@ -225,6 +257,8 @@ impl Brokers {
     async fn list(&self) -> Result<(), Error> {
         let cursors = self.lease.client().cursors(LOG).await?;
         let mut live: Vec<Broker> = cursors.iter().filter_map(live_broker).collect();
+        let others = live.iter().map(|broker| broker.id).filter(|id| *id != self.own_id());
+        *self.others.lock() = others.map(|id| (id, Options::of(id, &cursors))).collect();
         // The other gateways are on their way here, and keep their partitions and groups meanwhile.
         if self.moved.lock().is_some_and(|moved| moved.elapsed() < MOVE_WITHIN) {
             for old in self.live().iter() {
@@ -270,6 +304,7 @@ impl Brokers {
                 time::sleep(LIST_EVERY).await;
                 // The last view stays. Renewals fail for the same reasons, and report them.
                 self.list().await.unwrap_or_default();
+                self.compare_options(reporter);
             }
         };
         tokio::select! {

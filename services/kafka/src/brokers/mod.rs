@@ -1,12 +1,15 @@
 //! The gateways that are alive, and which of them has a partition or a group. Every gateway serves every partition,
 //! and groups are fenced in the cluster, so a stale view costs a client at most a retry.
 
+mod health;
 mod lease;
 mod neighbours;
+mod options;
 mod outage;
 
 use std::{
     fmt,
+    net::IpAddr,
     str::FromStr,
     sync::{
         Arc,
@@ -19,7 +22,12 @@ use tokio::{sync::watch, time::Instant};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::lease::Lease;
-pub(crate) use self::lease::{LOG, create_log};
+pub(crate) use self::{
+    health::{Findings, Health, ask_nodes},
+    lease::{LOG, create_log},
+    options::Options,
+};
+use crate::report::Reporter;
 
 /// The longest name in the DNS.
 const MAX_HOST_BYTES: usize = 253;
@@ -69,12 +77,21 @@ pub(crate) struct Broker {
     pub port: u16,
 }
 
+impl Broker {
+    /// Whether only clients on its own machine can reach it.
+    pub fn is_local(&self) -> bool {
+        self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+}
+
 pub(crate) struct Brokers {
     id: AtomicI32,
     /// When the gateway last moved to another site.
     moved: Mutex<Option<Instant>>,
     lease: Lease,
     live: watch::Sender<Arc<Vec<Broker>>>,
+    /// The other live gateways, with the options that they have published.
+    others: Mutex<Vec<(i32, Option<Options>)>>,
 }
 
 impl Brokers {
@@ -89,6 +106,24 @@ impl Brokers {
 
     pub fn controller(&self) -> i32 {
         self.live.borrow()[0].id
+    }
+
+    /// Whether a live gateway may be of version 0.8.0.
+    pub fn has_old_gateway(&self) -> bool {
+        self.others.lock().iter().any(|(_, options)| options.is_none())
+    }
+
+    /// Names the gateways that need other settings of a client than this one.
+    fn compare_options(&self, reporter: &Reporter) {
+        let own_id = self.own_id();
+        for (id, options) in self.others.lock().clone() {
+            if let Some(option) = options.and_then(|other| self.lease.published.difference(other)) {
+                reporter.remind(&format!(
+                    "only one of the brokers {own_id} and {id} has {option}, so clients can stall at \
+                     the other; give all gateways the same security options"
+                ));
+            }
+        }
     }
 
     /// Whether the other gateways count this one as alive, unless one has evicted it by mistake.

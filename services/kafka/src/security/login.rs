@@ -54,7 +54,10 @@ pub(crate) async fn authenticate(
         let frame = Frame::read(input, &shared.budget, limit, idle).await?;
         let request = Request::check(frame.bytes.clone())?;
         match request.key {
-            ApiKey::ApiVersions => write(output, &wire::api_versions(&request)?).await?,
+            ApiKey::ApiVersions => {
+                let answer = wire::api_versions(&request, shared.gateway.may_produce_by_id())?;
+                write(output, &answer).await?;
+            }
             ApiKey::SaslHandshake => {
                 handshake(output, &request).await?;
                 let login = plain(input, output, request.version, peer, shared).await?;

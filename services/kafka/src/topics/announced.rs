@@ -1,4 +1,4 @@
-//! The leader epochs that Metadata announces.
+//! The leader epochs that Metadata announces, and what else it learns about further partitions.
 //!
 //! An epoch that is too low is harmless: the client's fetch is fenced, and it asks again. So the
 //! epochs of further partitions come from one quick listing, and are 0 while they are unknown.
@@ -6,27 +6,37 @@
 use std::{
     collections::{HashMap, HashSet},
     net::SocketAddr,
+    sync::Arc,
     time::Duration,
 };
 
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use quorate_client::{Consistency, LogInfo};
+use quorate_client::{Consistency, LogInfo, topic::TopicError};
 use quorate_proto::topics::Mark;
 use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
 
-use super::{cache::Summary, epochs::NO_EPOCH};
+use super::{cache::Summary, epochs::NO_EPOCH, log_name, topics_of};
 use crate::call::Call;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// For one topic. Clients refresh their metadata every few minutes, so these include the old ones.
 const MAX_TOLD: usize = 1000;
 const CONCURRENCY: usize = 32;
+/// Partitions that one request examines because they were not listed.
+const MAX_EXAMINED: usize = 128;
 const MAX_REMEMBERED_TOPICS: usize = 100_000;
 
-/// The known epochs of partitions after the first, by the name of the log.
+/// What is known of the partitions after the first, by the name of the log.
 #[derive(Default)]
-pub(super) struct Later(HashMap<String, i32>);
+pub(super) struct Later {
+    epochs: HashMap<String, i32>,
+    groups: HashMap<String, u32>,
+    lost: HashSet<String>,
+    /// A listing has failed, or has left out groups.
+    pub is_partial: bool,
+}
 
 impl Later {
     /// Those of one topic. Its partitions usually fork together, so those for which the listing
@@ -37,12 +47,14 @@ impl Later {
             return later;
         }
         let mut missing: Vec<i32> = (1..topic.partitions).collect();
-        missing.retain(|index| later.epoch(&super::log_name(name, *index)) == 0);
+        missing.retain(|index| later.epoch(&log_name(name, *index)) == 0);
         let look_up = |index: i32| call.gateway.topics.partition(call, name, index);
         let mut lookups = stream::iter(missing).map(look_up).buffer_unordered(CONCURRENCY);
         let deadline = Instant::now() + LIST_TIMEOUT;
         while let Ok(Some(found)) = timeout_at(deadline, lookups.next()).await {
-            later.0.extend(found.ok().map(|found| (found.log.to_string(), found.epochs.current())));
+            later
+                .epochs
+                .extend(found.ok().map(|found| (found.log.to_string(), found.epochs.current())));
         }
         later
     }
@@ -54,8 +66,11 @@ impl Later {
         let mut later = Self::default();
         let mut token: Option<String> = None;
         loop {
-            let page = client.list_available_logs(&prefix, 0, token.as_deref(), &any);
-            let Ok(Ok(page)) = timeout(LIST_TIMEOUT, page).await else { return later };
+            let page = client.list_describable_logs(&prefix, 0, token.as_deref(), &any);
+            let Ok(Ok(page)) = timeout(LIST_TIMEOUT, page).await else {
+                return Self { is_partial: true, ..later };
+            };
+            later.is_partial = !page.missing_groups.is_empty();
             page.logs.iter().for_each(|log| later.note(log));
             token = page.next_page;
             if token.is_none() {
@@ -65,17 +80,55 @@ impl Later {
     }
 
     pub fn note(&mut self, log: &LogInfo) {
-        if log.fork_number() > 0 && Mark::of(log).is_some() {
-            self.0.insert(log.name.clone(), log.fork_number().cast_signed());
+        if Mark::of(log).is_none() {
+            return;
+        }
+        self.groups.insert(log.name.clone(), log.group);
+        if log.fork_number() > 0 {
+            self.epochs.insert(log.name.clone(), log.fork_number().cast_signed());
+        }
+    }
+
+    /// Asks about the partitions that a complete listing lacks. It changes nothing in the cluster.
+    pub async fn find_lost(&mut self, call: &Call, listed: Vec<&Summary>) {
+        if self.is_partial {
+            return;
+        }
+        let mut unlisted = Vec::new();
+        for topic in listed {
+            let Some(id) = topic.id else { continue };
+            let lacks = |index: &i32| self.group(&log_name(&topic.first.log, *index)).is_none();
+            let indexes = (1..topic.partitions).filter(lacks).take(MAX_EXAMINED - unlisted.len());
+            unlisted.extend(indexes.map(|index| (topic.first.log.clone(), id, index)));
+        }
+        let topics = &topics_of(call).dry_run(true);
+        let examine = |(topic, id, index): (Arc<str>, Uuid, i32)| async move {
+            let found = topics.later_partition(&topic, id, index.cast_unsigned()).await;
+            matches!(found, Err(TopicError::Lost { .. })).then(|| log_name(&topic, index))
+        };
+        let mut lookups = stream::iter(unlisted).map(examine).buffer_unordered(CONCURRENCY);
+        let deadline = Instant::now() + LIST_TIMEOUT;
+        while let Ok(Some(lost)) = timeout_at(deadline, lookups.next()).await {
+            self.lost.extend(lost);
         }
     }
 
     pub fn extend(&mut self, other: Self) {
-        self.0.extend(other.0);
+        self.epochs.extend(other.epochs);
+        self.groups.extend(other.groups);
+        self.is_partial |= other.is_partial;
+    }
+
+    pub fn group(&self, log: &str) -> Option<u32> {
+        self.groups.get(log).copied()
+    }
+
+    pub fn is_lost(&self, log: &str) -> bool {
+        self.lost.contains(log)
     }
 
     pub fn epoch(&self, log: &str) -> i32 {
-        self.0.get(log).copied().unwrap_or(0)
+        self.epochs.get(log).copied().unwrap_or(0)
     }
 }
 

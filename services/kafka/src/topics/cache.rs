@@ -44,7 +44,9 @@ pub(crate) struct Partition {
 #[derive(Clone, Debug)]
 pub(super) struct Summary {
     /// The id with which the logs of its partitions are marked.
-    id: Option<Uuid>,
+    pub id: Option<Uuid>,
+    /// The Raft group of its first log.
+    pub group: u32,
     pub partitions: i32,
     pub first: Partition,
 }
@@ -60,7 +62,12 @@ impl Summary {
             table: topic.is_table(),
             rules: Rules::of(&topic.settings),
         };
-        Self { id: topic.id, partitions: topic.partitions.cast_signed(), first }
+        Self {
+            id: topic.id,
+            group: topic.log.group,
+            partitions: topic.partitions.cast_signed(),
+            first,
+        }
     }
 }
 
@@ -207,7 +214,7 @@ impl Topics {
         index: i32,
     ) -> Result<Partition, Refusal> {
         let view = self.view(call, topic)?;
-        let Summary { id, partitions, first } = match view.recent() {
+        let Summary { id, partitions, first, .. } = match view.recent() {
             Some(recent) if index < recent.partitions => recent,
             // Boxed, so that a lookup that is answered from the cache is a small future.
             _ => Box::pin(view.refresh_or_recall(index, find(call, topic))).await?,

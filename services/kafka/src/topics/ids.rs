@@ -207,7 +207,7 @@ impl Directory {
         let mut has_noted_all = true;
         let mut token = None;
         loop {
-            let page = client.list_available_logs("", 0, token.as_deref(), consistency).await?;
+            let page = client.list_describable_logs("", 0, token.as_deref(), consistency).await?;
             for log in page.logs.iter().filter(|log| is_topic_name(&log.name)) {
                 let id = topic_id(log);
                 has_noted_all &= self.names.lock().note(id, &log.name, id == wanted);

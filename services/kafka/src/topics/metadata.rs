@@ -10,6 +10,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         MetadataRequest, MetadataResponse, TopicName,
+        metadata_request::MetadataRequestTopic,
         metadata_response::{
             MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
         },
@@ -30,31 +31,37 @@ use super::{
     cache::{Summary, is_outage},
     defaults::{self, BrokerSettings},
     each::before,
-    log_name, topics_of, unknown,
+    survey::Survey,
+    topics_of, unknown,
 };
-use crate::{
-    brokers::{self, Broker},
-    call::Call,
-    refusal::Refusal,
-};
+use crate::{brokers::Broker, call::Call, refusal::Refusal};
 
 /// An answer with so many takes about 40 MB while it is being built.
-const MAX_ANSWERED_PARTITIONS: i64 = 200_000;
+pub(super) const MAX_ANSWERED_PARTITIONS: i64 = 200_000;
 /// The first version with leader epochs.
 const EPOCHS_SINCE: i16 = 7;
 /// The first version whose answer can have a topic without a name.
 const NULL_NAMES_SINCE: i16 = 12;
 const CONCURRENCY: usize = 64;
 /// Below the ten seconds after which several clients give up on the request.
-const TIMEOUT: Duration = Duration::from_secs(8);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(8);
 /// For one page of logs. A group is given up after half of it, and kcat waits for five seconds.
-const LIST_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How a request names a topic.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Asked {
     Name(TopicName),
     Id(Uuid),
+}
+
+/// What a lookup of topics should do.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted {
+    /// Missing topics are created.
+    pub creation: bool,
+    /// The logs of further partitions are listed, for their epochs and their health.
+    pub details: bool,
 }
 
 pub(super) type Found = (Asked, Result<Summary, Refusal>);
@@ -65,57 +72,19 @@ pub(crate) async fn metadata(
     call: &Call,
     request: MetadataRequest,
 ) -> Result<MetadataResponse, Refusal> {
-    let deadline = Instant::now() + TIMEOUT;
-    let mut later = Later::default();
     // Version 0 has no null.
-    let topics: Vec<Found> =
-        match request.topics.filter(|topics| call.version > 0 || !topics.is_empty()) {
-            None => before(deadline, all(call, &mut later)).await?,
-            Some(topics) => {
-                let mut seen = HashSet::new();
-                let asked = topics.into_iter().map(|topic| match topic.topic_id.is_nil() {
-                    true => Asked::Name(topic.name.unwrap_or_default()),
-                    false => Asked::Id(topic.topic_id),
-                });
-                let asked: Vec<_> = asked.filter(|asked| seen.insert(asked.clone())).collect();
-                let create = request.allow_auto_topic_creation;
-                let describe = |asked: Asked| async move {
-                    let topic = match &asked {
-                        Asked::Name(name) => before(deadline, look_up(call, name, create)).await,
-                        Asked::Id(id) => {
-                            before(deadline, call.gateway.topics.current_by_id(call, *id)).await
-                        }
-                    };
-                    let epochs = match &topic {
-                        Ok(topic) if topic.partitions > 1 && call.version >= EPOCHS_SINCE => {
-                            Later::of(call, &topic.first.log, topic).await
-                        }
-                        _ => Later::default(),
-                    };
-                    (asked, topic, epochs)
-                };
-                let found: Vec<_> =
-                    stream::iter(asked).map(describe).buffered(CONCURRENCY).collect().await;
-                let mut topics = Vec::new();
-                for (asked, topic, epochs) in found {
-                    later.extend(epochs);
-                    topics.push((asked, topic));
-                }
-                topics
-            }
-        };
-    let known = topics.iter().flat_map(|(_, topic)| topic);
-    let partitions: i64 = known.map(|topic| i64::from(topic.partitions)).sum();
-    if partitions > MAX_ANSWERED_PARTITIONS {
-        let message = format!(
-            "the topics have {partitions} partitions, but an answer lists at most \
-             {MAX_ANSWERED_PARTITIONS}; ask for fewer topics"
-        );
-        return Err(Refusal::new(ResponseError::PolicyViolation, message));
-    }
+    let topics = request.topics.filter(|topics| call.version > 0 || !topics.is_empty());
+    let as_asked = |topic: MetadataRequestTopic| match topic.topic_id.is_nil() {
+        true => Asked::Name(topic.name.unwrap_or_default()),
+        false => Asked::Id(topic.topic_id),
+    };
+    let asked = topics.map(|topics| topics.into_iter().map(as_asked).collect());
     let gateway = &call.gateway;
-    let live = gateway.brokers.live();
-    let brokers = live.iter().map(|broker| {
+    let details = call.version >= EPOCHS_SINCE || !gateway.health.findings().is_healthy();
+    let wanted = Wanted { creation: request.allow_auto_topic_creation, details };
+    let (topics, survey) = gather(call, asked, wanted).await?;
+    check_reachable(call, &survey.live);
+    let brokers = survey.live.iter().map(|broker| {
         MetadataResponseBroker::default()
             .with_node_id(broker.id.into())
             .with_host(StrBytes::from_string(broker.host.clone()))
@@ -125,7 +94,73 @@ pub(crate) async fn metadata(
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(gateway.cluster_id.clone())))
         .with_controller_id(gateway.brokers.controller().into())
-        .with_topics(topics.into_iter().map(|topic| answer(call, &live, &later, topic)).collect()))
+        .with_topics(topics.into_iter().map(|topic| answer(call, &survey, topic)).collect()))
+}
+
+/// A client that is sent to an address of its own machine keeps trying it, and never comes back.
+fn check_reachable(call: &Call, live: &[Broker]) {
+    let client = call.peer.ip().to_canonical();
+    if let Some(Broker { id, host, port }) = live.iter().find(|broker| broker.is_local())
+        && !client.is_loopback()
+    {
+        call.gateway.reporter.remind(&format!(
+            "a client at {client} is sent to {host}:{port} for broker {id}; unless that port is \
+             forwarded, start that gateway with --advertise HOST:PORT"
+        ));
+    }
+}
+
+/// Looks up topics, each once. `None`: all that the caller may read.
+pub(super) async fn gather(
+    call: &Call,
+    asked: Option<Vec<Asked>>,
+    wanted: Wanted,
+) -> Result<(Vec<Found>, Survey), Refusal> {
+    let deadline = Instant::now() + TIMEOUT;
+    let mut later = Later::default();
+    let topics = match asked {
+        None => before(deadline, all(call, &mut later)).await?,
+        Some(mut asked) => {
+            let mut seen = HashSet::new();
+            asked.retain(|asked| seen.insert(asked.clone()));
+            let describe = |asked| describe(call, asked, wanted, deadline);
+            let mut described = stream::iter(asked).map(describe).buffered(CONCURRENCY);
+            let mut topics = Vec::new();
+            while let Some((found, details)) = described.next().await {
+                later.extend(details);
+                topics.push(found);
+            }
+            topics
+        }
+    };
+    let known: Vec<&Summary> = topics.iter().flat_map(|(_, topic)| topic).collect();
+    let partitions: i64 = known.iter().map(|topic| i64::from(topic.partitions)).sum();
+    if partitions > MAX_ANSWERED_PARTITIONS {
+        let message = format!(
+            "the topics have {partitions} partitions, but an answer lists at most \
+             {MAX_ANSWERED_PARTITIONS}; ask for fewer topics"
+        );
+        return Err(Refusal::new(ResponseError::PolicyViolation, message));
+    }
+    // The lookups could wait for a group that is down.
+    if wanted.details && !call.gateway.health.findings().of_group(None).is_down {
+        later.find_lost(call, known).await;
+    }
+    Ok((topics, Survey::new(call, later)))
+}
+
+async fn describe(call: &Call, asked: Asked, wanted: Wanted, deadline: Instant) -> (Found, Later) {
+    let topic = match &asked {
+        Asked::Name(name) => before(deadline, look_up(call, name, wanted.creation)).await,
+        Asked::Id(id) => before(deadline, call.gateway.topics.current_by_id(call, *id)).await,
+    };
+    let later = match &topic {
+        Ok(topic) if topic.partitions > 1 && wanted.details => {
+            Later::of(call, &topic.first.log, topic).await
+        }
+        _ => Later::default(),
+    };
+    ((asked, topic), later)
 }
 
 /// The topics that the caller may read, sorted by name. It lists every log.
@@ -142,6 +177,7 @@ async fn all(call: &Call, later: &mut Later) -> Result<Vec<Found>, Refusal> {
     let mut topics = BTreeMap::new();
     let missing = add_topics(&client, &current, |_| true, &mut topics, later).await?;
     if !missing.is_empty() {
+        later.is_partial = true;
         let groups = name_groups(&missing);
         let is_missing = |group| missing.contains(&group);
         let lost =
@@ -192,14 +228,11 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
             }
             match create_missing(call, name, &defaults).await {
                 Ok(()) => topics.current(call, name).await,
-                // Clients wait for an unknown topic, but give up on one that they may not use.
-                Err(refusal) if refusal.error == ResponseError::TopicAuthorizationFailed => {
-                    Err(unknown(name))
-                }
                 Err(refusal) if is_outage(&refusal) => Err(refusal),
-                Err(refusal) => {
-                    call.gateway
-                        .report(&format!("can't create the topic {name:?}: {}", refusal.message));
+                // Clients wait for an unknown topic, but give up on one that they may not use.
+                Err(Refusal { message, .. }) => {
+                    let reporter = &call.gateway.reporter;
+                    reporter.remind(&format!("can't create the topic {name:?}: {message}"));
                     Err(unknown(name))
                 }
             }
@@ -228,29 +261,24 @@ async fn create_missing(call: &Call, name: &str, defaults: &BrokerSettings) -> R
     Ok(())
 }
 
-fn answer(
-    call: &Call,
-    live: &[Broker],
-    later: &Later,
-    (asked, found): Found,
-) -> MetadataResponseTopic {
+fn answer(call: &Call, survey: &Survey, (asked, found): Found) -> MetadataResponseTopic {
     let topic = match found {
         Ok(topic) => topic,
         Err(refusal) => return failed(call, asked, &refusal),
     };
     let Identified { name, id, partitions } = Identified::of(&topic);
-    let first_epoch = topic.first.epochs.current();
-    let unforked = call.gateway.announced.unforked(&name, first_epoch, call.peer);
+    let unforked = call.gateway.announced.unforked(&name, topic.first.epochs.current(), call.peer);
     let partition = |index: i32| {
-        let log = log_name(&name, index);
-        let leader = brokers::owner(live, &log).id.into();
-        let epoch = if index == 0 { first_epoch } else { later.epoch(&log) };
+        let replicas = survey.replicas(&topic, index);
+        let epoch = survey.epoch(&topic, index);
+        // A partition that is down keeps its leader, so that clients continue as soon as it is back.
         MetadataResponsePartition::default()
             .with_partition_index(index)
-            .with_leader_id(leader)
+            .with_leader_id(replicas.leader)
             .with_leader_epoch(if epoch == 0 { unforked } else { epoch })
-            .with_replica_nodes(vec![leader])
-            .with_isr_nodes(vec![leader])
+            .with_replica_nodes(replicas.all())
+            .with_isr_nodes(replicas.in_sync())
+            .with_offline_replicas(replicas.offline)
     };
     let partitions = (0..partitions).map(partition).collect();
     MetadataResponseTopic::default()
@@ -259,10 +287,18 @@ fn answer(
         .with_partitions(partitions)
 }
 
-fn failed(call: &Call, asked: Asked, refusal: &Refusal) -> MetadataResponseTopic {
+/// The code for a topic that can't be described. These answers have no field for a message, so the
+/// operator gets the message of any error that the code doesn't explain.
+pub(super) fn error_for_clients(call: &Call, refusal: &Refusal) -> i16 {
+    if is_outage(refusal) || refusal.error == ResponseError::UnknownServerError {
+        call.gateway.reporter.remind(&format!("clients wait for a topic: {}", refusal.message));
+    }
     // The one code on which every client asks again.
-    let error = if is_outage(refusal) { ResponseError::LeaderNotAvailable } else { refusal.error };
-    let topic = MetadataResponseTopic::default().with_error_code(error.code());
+    if is_outage(refusal) { ResponseError::LeaderNotAvailable.code() } else { refusal.code() }
+}
+
+fn failed(call: &Call, asked: Asked, refusal: &Refusal) -> MetadataResponseTopic {
+    let topic = MetadataResponseTopic::default().with_error_code(error_for_clients(call, refusal));
     match asked {
         Asked::Name(name) => topic.with_name(Some(name)),
         Asked::Id(id) => {

@@ -6,6 +6,8 @@
 //! | `ids`, `identify` | topic ids; the lookups between names and ids |
 //! | `metadata`, `create`, `delete`, `describe`, `alter` | the requests |
 //! | `defaults` | the settings of all brokers |
+//! | `partitions`, `placement`, `sizes` | the requests of tools about partitions |
+//! | `survey` | the replicas that a partition is reported to have |
 //! | `epochs`, `announced` | leader epochs, and those that Metadata announces |
 //! | `copies` | a mirror's copies, and logs that are being restored |
 //! | `upgrade` | cleanup policies that version 0.8.0 has only stored |
@@ -24,6 +26,10 @@ mod epochs;
 mod identify;
 mod ids;
 mod metadata;
+mod partitions;
+mod placement;
+mod sizes;
+mod survey;
 mod upgrade;
 
 use quorate_client::topic::{self, Topic, TopicError};
@@ -41,6 +47,12 @@ pub(crate) use self::{
     identify::Identified,
     ids::unknown_id,
     metadata::{list, metadata},
+    partitions::describe_topic_partitions,
+    placement::{
+        alter_partition_reassignments, alter_replica_log_dirs, elect_leaders,
+        list_partition_reassignments,
+    },
+    sizes::describe_log_dirs,
     upgrade::Upgrades,
 };
 use crate::{call::Call, refusal::Refusal};

@@ -10,7 +10,9 @@ use kafka_protocol::{
 use super::{
     Closed, Request,
     layout::{
-        Field::{self, Blob, Preset, Since, Struct, Structs, Tagged, Text, Until, Values},
+        Field::{
+            self, Blob, Optional, Preset, Since, Struct, Structs, Tagged, Text, Until, Values,
+        },
         I8, I16, I32, I64, UUID,
     },
 };
@@ -21,8 +23,16 @@ pub(super) struct Api {
     pub fields: &'static [Field],
 }
 
+const LAST_PRODUCE_BY_NAME: i16 = 12;
+
 /// A leader epoch, which is −1 if the client knows none.
 const EPOCH: Field = Preset(&[0xff; 4]);
+
+/// An ACL, or a filter for ACLs. Version 0 has only literal names.
+const ACL: &[Field] = &[I8, Text, Since(1, &Preset(&[3])), Text, Text, I8, I8];
+
+/// Topics, each with some of its partitions.
+const PARTITIONS: Field = Structs(&[Text, Values(&I32)]);
 
 /// One partition in Fetch.
 const FETCHED: &[Field] = &[
@@ -110,6 +120,27 @@ apis! {
     DescribeTransactions 0..=0 => [Values(&Text)];
     DescribeProducers 0..=0 => [Structs(&[Text, Values(&I32)])];
 
+    DescribeTopicPartitions 0..=0 => [Structs(&[Text]), I32, Optional(&[Text, I32])];
+    DescribeLogDirs 0..=5 => [PARTITIONS];
+    AlterReplicaLogDirs 0..=2 => [Structs(&[Text, PARTITIONS])];
+    ElectLeaders 0..=2 => [Since(1, &I8), PARTITIONS, I32];
+    ListPartitionReassignments 0..=0 => [I32, PARTITIONS];
+    AlterPartitionReassignments 0..=1 => [
+        I32, Since(1, &I8), Structs(&[Text, Structs(&[I32, Values(&I32)])]),
+    ];
+    DescribeCluster 0..=2 => [I8, Since(1, &I8), Since(2, &I8)];
+    DescribeQuorum 0..=2 => [Structs(&[Text, Structs(&[I32])])];
+    ListConfigResources 0..=1 => [Since(1, &Values(&I8))];
+    UpdateFeatures 0..=2 => [I32, Structs(&[Text, I16, I8]), Since(1, &I8)];
+    UnregisterBroker 0..=0 => [I32];
+    DescribeAcls 0..=3 => [I8, Text, Since(1, &Preset(&[3])), Text, Text, I8, I8];
+    CreateAcls 0..=3 => [Structs(ACL)];
+    DeleteAcls 0..=3 => [Structs(ACL)];
+    DescribeClientQuotas 0..=1 => [Structs(&[Text, I8, Text]), I8];
+    AlterClientQuotas 0..=1 => [Structs(&[Structs(&[Text, Text]), Structs(&[Text, I64, I8])]), I8];
+    DescribeUserScramCredentials 0..=0 => [Structs(&[Text])];
+    AlterUserScramCredentials 0..=0 => [Structs(&[Text, I8]), Structs(&[Text, I8, I32, Blob, Blob])];
+
     CreateTopics 0..=7 => [
         Structs(&[Text, I32, I16, Structs(&[I32, Values(&I32)]), Structs(&[Text, Text])]), I32,
         Since(1, &I8),
@@ -127,12 +158,17 @@ pub(super) fn find(key: i16) -> Option<&'static Api> {
 }
 
 /// Answers ApiVersions. A client that asks in a newer version gets the list with an error, in version 0.
-pub(crate) fn api_versions(request: &Request) -> Result<bytes::Bytes, Closed> {
+/// Unless `produce_by_id`, the version of Produce without names is served but not offered.
+pub(crate) fn api_versions(request: &Request, produce_by_id: bool) -> Result<bytes::Bytes, Closed> {
     let offered = APIS.iter().map(|api| {
         // Like Kafka: older librdkafka compresses only if Produce 0 is offered.
-        let oldest = if api.key == ApiKey::Produce { 0 } else { *api.served.start() };
+        let (oldest, newest) = match api.key {
+            ApiKey::Produce if produce_by_id => (0, *api.served.end()),
+            ApiKey::Produce => (0, LAST_PRODUCE_BY_NAME),
+            _ => (*api.served.start(), *api.served.end()),
+        };
         let version = ApiVersion::default().with_api_key(api.key as i16);
-        version.with_min_version(oldest).with_max_version(*api.served.end())
+        version.with_min_version(oldest).with_max_version(newest)
     });
     let answer = ApiVersionsResponse::default().with_api_keys(offered.collect());
     if find(request.key as i16).is_some_and(|api| api.served.contains(&request.version)) {

@@ -29,7 +29,6 @@ pub(super) enum Field {
     Structs(&'static [Field]),
     Struct(&'static [Field]),
     /// A structure that may be null.
-    #[allow(dead_code, reason = "DescribeTopicPartitions has one")]
     Optional(&'static [Field]),
     /// A tagged field that the crate decodes. The crate ignores its size, so the check must not.
     Tagged(usize, &'static Field),

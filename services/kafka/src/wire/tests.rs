@@ -100,6 +100,17 @@ fn left_by_decoder(request: &Request) -> Option<usize> {
     RequestHeader::decode(&mut input, request.key.request_header_version(request.version)).ok()?;
     let (mut input, version) = request.for_decoder(input);
     let decoded = decode! { input in version:
+        DescribeTopicPartitions DescribeTopicPartitionsRequest DescribeLogDirs DescribeLogDirsRequest
+        AlterReplicaLogDirs AlterReplicaLogDirsRequest ElectLeaders ElectLeadersRequest
+        ListPartitionReassignments ListPartitionReassignmentsRequest
+        AlterPartitionReassignments AlterPartitionReassignmentsRequest
+        DescribeCluster DescribeClusterRequest DescribeQuorum DescribeQuorumRequest
+        ListConfigResources ListConfigResourcesRequest UpdateFeatures UpdateFeaturesRequest
+        UnregisterBroker UnregisterBrokerRequest DescribeAcls DescribeAclsRequest
+        CreateAcls CreateAclsRequest DeleteAcls DeleteAclsRequest
+        DescribeClientQuotas DescribeClientQuotasRequest AlterClientQuotas AlterClientQuotasRequest
+        DescribeUserScramCredentials DescribeUserScramCredentialsRequest
+        AlterUserScramCredentials AlterUserScramCredentialsRequest
         ApiVersions ApiVersionsRequest Metadata MetadataRequest SaslHandshake SaslHandshakeRequest
         SaslAuthenticate SaslAuthenticateRequest Produce ProduceRequest InitProducerId InitProducerIdRequest
         Fetch FetchRequest ListOffsets ListOffsetsRequest OffsetForLeaderEpoch OffsetForLeaderEpochRequest
@@ -196,7 +207,7 @@ fn arrays_must_have_their_elements_and_not_too_many() {
 #[test]
 fn a_newer_api_versions_request_gets_error_35_in_version_0() {
     let request = Request::check(Bytes::from_static(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff])).unwrap();
-    let mut answer = api_versions(&request).unwrap().slice(4..);
+    let mut answer = api_versions(&request, true).unwrap().slice(4..);
     assert_eq!(ResponseHeader::decode(&mut answer, 0).unwrap().correlation_id, 7);
     let decoded = ApiVersionsResponse::decode(&mut answer, 0).unwrap();
     assert_eq!((decoded.error_code, decoded.api_keys.len(), answer.len()), (35, APIS.len(), 0));

@@ -62,7 +62,23 @@ pub(super) const TRANSLATIONS: &[Translation] = &[
         known: 1,
         answer: &[I32, Structs(&[I16, Text, I8, Text, Structs(SETTING)])],
     },
+    Translation { key: ApiKey::DescribeLogDirs, versions: 0..=0, known: 1, answer: &[] },
+    Translation {
+        key: ApiKey::DescribeLogDirs,
+        versions: 5..=5,
+        known: 4,
+        answer: &[I32, I16, Structs(DIRECTORY)],
+    },
+    Translation { key: ApiKey::AlterReplicaLogDirs, versions: 0..=0, known: 1, answer: &[] },
+    // These answers would differ only if they had ACLs.
+    Translation { key: ApiKey::DescribeAcls, versions: 0..=0, known: 1, answer: &[] },
+    Translation { key: ApiKey::CreateAcls, versions: 0..=0, known: 1, answer: &[] },
+    Translation { key: ApiKey::DeleteAcls, versions: 0..=0, known: 1, answer: &[] },
 ];
+
+/// One directory in the answer to DescribeLogDirs.
+const DIRECTORY: &[Field] =
+    &[I16, Text, Structs(&[Text, Structs(&[I32, I64, I64, I8])]), I64, I64, Since(5, &I8)];
 
 /// One setting in the answer to DescribeConfigs.
 const SETTING: &[Field] =

@@ -1,0 +1,71 @@
+//! What gateways tell each other about their options. Clients use all gateways alike, and stall
+//! without a message at one that expects something else.
+//!
+//! The cursor `options-ID` of the brokers' log has them as its state. Gateways of version 0.8.0
+//! ignore that cursor, and write none.
+
+use quorate_client::CursorInfo;
+use serde::{Deserialize, Serialize};
+
+/// What a client needs in order to connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Options {
+    pub tls: bool,
+    pub require_token: bool,
+}
+
+/// The state of the cursor.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    /// The lease of the gateway that wrote this. A later holder of the id may be of an older release.
+    claim: u64,
+    options: Options,
+}
+
+pub(super) fn cursor_name(id: i32) -> String {
+    format!("options-{id}")
+}
+
+impl Options {
+    pub(super) fn state(self, claim: u64) -> Vec<u8> {
+        serde_json::to_vec(&Stored { claim, options: self }).expect("numbers and flags are JSON")
+    }
+
+    /// The options of the gateway that has this id at the moment, if it has published them.
+    pub(super) fn of(id: i32, cursors: &[CursorInfo]) -> Option<Self> {
+        let named = |name: String| cursors.iter().find(|cursor| cursor.name == name);
+        let stored: Stored = serde_json::from_slice(&named(cursor_name(id))?.state).ok()?;
+        let lease = named(id.to_string())?.claims.first()?;
+        (lease.claim == stored.claim).then_some(stored.options)
+    }
+
+    /// The option that only one of two gateways has.
+    pub(super) fn difference(self, other: Self) -> Option<&'static str> {
+        let tls = (self.tls != other.tls).then_some("--kafka-certificate");
+        tls.or((self.require_token != other.require_token).then_some("--require-token"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::CursorClaim;
+
+    use super::*;
+
+    #[test]
+    fn options_count_only_for_the_lease_that_published_them() {
+        let options = Options { tls: true, require_token: false };
+        let read = |claim, state: &[u8]| {
+            let claims = vec![CursorClaim { claim, ..CursorClaim::default() }];
+            let lease = CursorInfo { name: "7".to_owned(), claims, ..CursorInfo::default() };
+            let state = state.to_vec().into();
+            Options::of(
+                7,
+                &[lease, CursorInfo { name: cursor_name(7), state, ..Default::default() }],
+            )
+        };
+        let stored = br#"{"claim":3,"options":{"tls":true,"require_token":false}}"#;
+        assert_eq!(options.state(3), stored);
+        assert_eq!([read(3, stored), read(4, stored), read(3, b"{")], [Some(options), None, None]);
+    }
+}

@@ -1,0 +1,102 @@
+//! DescribeCluster, ListConfigResources, UpdateFeatures and UnregisterBroker.
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        DescribeClusterRequest, DescribeClusterResponse, ListConfigResourcesRequest,
+        ListConfigResourcesResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+        UpdateFeaturesRequest, UpdateFeaturesResponse,
+        describe_cluster_response::DescribeClusterBroker,
+        list_config_resources_response::ConfigResource,
+    },
+    protocol::StrBytes,
+};
+
+use crate::{call::Call, topics};
+
+/// Kafka's number for the listeners of brokers, as opposed to those of controllers.
+const BROKER_ENDPOINTS: i8 = 1;
+
+/// Kafka's numbers for the types of resources. Only the first two have settings here.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const RESOURCE_TYPES: [i8; 5] = [TOPIC, BROKER, 8, 16, 32];
+
+pub(crate) async fn describe_cluster(
+    call: &Call,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let answer = DescribeClusterResponse::default();
+    if request.endpoint_type != BROKER_ENDPOINTS {
+        let message = "there are no controllers to connect to; use --bootstrap-server";
+        return answer
+            .with_error_code(ResponseError::MismatchedEndpointType.code())
+            .with_error_message(Some(message.into()));
+    }
+    let gateway = &call.gateway;
+    let live = gateway.brokers.live();
+    let brokers = live.iter().map(|broker| {
+        DescribeClusterBroker::default()
+            .with_broker_id(broker.id.into())
+            .with_host(StrBytes::from_string(broker.host.clone()))
+            .with_port(broker.port.into())
+    });
+    answer
+        .with_cluster_id(StrBytes::from_string(gateway.cluster_id.clone()))
+        .with_controller_id(gateway.brokers.controller().into())
+        .with_brokers(brokers.collect())
+}
+
+/// Version 0 lists only subscriptions to clients' metrics, of which there are none.
+pub(crate) async fn list_config_resources(
+    call: &Call,
+    request: ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    let mut answer = ListConfigResourcesResponse::default();
+    let asked = &request.resource_types;
+    if asked.iter().any(|kind| !RESOURCE_TYPES.contains(kind)) {
+        return answer.with_error_code(ResponseError::UnsupportedVersion.code());
+    }
+    let is_asked = |kind| call.version > 0 && (asked.is_empty() || asked.contains(&kind));
+    let resource =
+        |kind, name| ConfigResource::default().with_resource_type(kind).with_resource_name(name);
+    if is_asked(TOPIC) {
+        match topics::list(call).await {
+            Ok(topics) => {
+                let topics = topics.into_iter().map(|topic| resource(TOPIC, topic.name.0));
+                answer.config_resources.extend(topics);
+            }
+            Err(refusal) => {
+                call.gateway.report(&format!("the topics can't be listed: {}", refusal.message));
+                return answer.with_error_code(refusal.code());
+            }
+        }
+    }
+    if is_asked(BROKER) {
+        for broker in call.gateway.brokers.live().iter() {
+            answer.config_resources.push(resource(BROKER, broker.id.to_string().into()));
+        }
+    }
+    answer
+}
+
+pub(crate) async fn update_features(
+    _call: &Call,
+    _request: UpdateFeaturesRequest,
+) -> UpdateFeaturesResponse {
+    let message =
+        "Quorate has none of Kafka's feature levels; quorate status shows its format level";
+    UpdateFeaturesResponse::default()
+        .with_error_code(ResponseError::InvalidUpdateVersion.code())
+        .with_error_message(Some(message.into()))
+}
+
+pub(crate) async fn unregister_broker(
+    _call: &Call,
+    _request: UnregisterBrokerRequest,
+) -> UnregisterBrokerResponse {
+    let message = "a gateway is a broker only while it runs, so stop it instead";
+    UnregisterBrokerResponse::default()
+        .with_error_code(ResponseError::PolicyViolation.code())
+        .with_error_message(Some(message.into()))
+}

@@ -1,0 +1,79 @@
+//! The replicas of partitions, as Kafka's clients see them.
+//!
+//! A healthy partition has one replica: its gateway. The nodes are not brokers, so one appears only
+//! while its replica has failed, as a further replica that is offline. A partition that can't be
+//! used has no replica in sync.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::BrokerId;
+
+use super::{announced::Later, cache::Summary, log_name};
+use crate::{
+    brokers::{self, Broker, Findings},
+    call::Call,
+};
+
+/// A failed node's number among the brokers is this plus its own id.
+const NODES_FROM: u64 = 1_000_000;
+
+pub(crate) struct Replicas {
+    pub leader: BrokerId,
+    /// Its group has no majority, or its log is lost.
+    pub is_down: bool,
+    pub offline: Vec<BrokerId>,
+}
+
+impl Replicas {
+    pub fn all(&self) -> Vec<BrokerId> {
+        [self.leader].into_iter().chain(self.offline.iter().copied()).collect()
+    }
+
+    pub fn in_sync(&self) -> Vec<BrokerId> {
+        if self.is_down { Vec::new() } else { vec![self.leader] }
+    }
+}
+
+/// What one answer reports about the cluster.
+pub(crate) struct Survey {
+    pub live: Arc<Vec<Broker>>,
+    pub(super) later: Later,
+    findings: Arc<Findings>,
+    /// Each site numbers its own groups, so a log's number may not be one of the site that writes.
+    has_one_site: bool,
+}
+
+impl Survey {
+    pub(super) fn new(call: &Call, later: Later) -> Self {
+        let gateway = &call.gateway;
+        let has_one_site = !gateway.sites.are_several();
+        Self {
+            live: gateway.brokers.live(),
+            later,
+            findings: gateway.health.findings(),
+            has_one_site,
+        }
+    }
+
+    /// The partition's leader epoch, or 0 if that is unknown.
+    pub(super) fn epoch(&self, topic: &Summary, index: i32) -> i32 {
+        match index {
+            0 => topic.first.epochs.current(),
+            _ => self.later.epoch(&log_name(&topic.first.log, index)),
+        }
+    }
+
+    pub(super) fn replicas(&self, topic: &Summary, index: i32) -> Replicas {
+        let log = log_name(&topic.first.log, index);
+        let group = if index == 0 { Some(topic.group) } else { self.later.group(&log) };
+        let condition = self.findings.of_group(group.filter(|_| self.has_one_site));
+        let as_broker = |node: u64| i32::try_from(node.saturating_add(NODES_FROM));
+        let offline =
+            condition.failed_nodes.into_iter().map(|node| as_broker(node).unwrap_or(i32::MAX));
+        Replicas {
+            leader: brokers::owner(&self.live, &log).id.into(),
+            is_down: condition.is_down || self.later.is_lost(&log),
+            offline: offline.map(BrokerId).collect(),
+        }
+    }
+}
