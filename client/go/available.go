@@ -12,8 +12,10 @@ import (
 type AvailableLogs struct {
 	// Logs are sorted by name.
 	Logs []LogInfo
-	// MissingGroups have logs that may be left out. The list is complete if there are none.
+	// MissingGroups have logs that may be left out. The list is complete if there are none, and no site is lacking.
 	MissingGroups []uint32
+	// LacksFirstSite is set if the first of several sites was down, so that the logs outside the links are left out.
+	LacksFirstSite bool
 }
 
 // AvailableLogs is like [Client.Logs], but leaves out the groups that stay unavailable for half of the call's timeout,
@@ -22,13 +24,14 @@ type AvailableLogs struct {
 func (c *Client) AvailableLogs(ctx context.Context, prefix string, consistency Consistency) (AvailableLogs, error) {
 	var all AvailableLogs
 	for page := ""; ; {
-		answer, err := c.listPage(ctx, consistency, &pb.ListLogsRequest{
+		answer, lacksFirstSite, err := c.listPage(ctx, consistency, &pb.ListLogsRequest{
 			Prefix: prefix, PageToken: page, Consistency: consistency.toWire(),
 			AllowPartial: true, SkipGroups: all.MissingGroups,
 		})
 		if err != nil {
 			return AvailableLogs{}, err
 		}
+		all.LacksFirstSite = all.LacksFirstSite || lacksFirstSite
 		for _, log := range answer.Logs {
 			all.Logs = append(all.Logs, logFromWire(log))
 		}
@@ -71,7 +74,9 @@ func (c *Client) mostCompletePage(
 		}
 		return best, nil
 	}
-	answer, _, err := perform(ctx, c, listCall(site, request.Prefix, consistency), attempt)
+	listing := listCall(site, request.Prefix, consistency)
+	listing.allowPartial = request.AllowPartial
+	answer, _, err := perform(ctx, c, listing, attempt)
 	if err != nil && err.Retryable && best != nil && ctx.Err() != context.Canceled {
 		return best, nil
 	}

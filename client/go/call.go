@@ -38,6 +38,8 @@ type call struct {
 	// log is a prefix, and the call is for this site alone.
 	listing bool
 	site    int
+	// The listing may leave out groups and the first site.
+	allowPartial bool
 }
 
 func writeCall(log string, repeatable bool) call { return call{log: log, repeatable: repeatable} }

@@ -10,44 +10,52 @@ import (
 )
 
 // One page of logs. It shows each log as its writing site has it, so it may merge the pages of several sites. Its
-// token is the last name, and so is valid at every site.
+// token is the last name, and so is valid at every site. `lacksFirstSite` is as in [AvailableLogs].
 func (c *Client) listPage(
 	ctx context.Context, consistency Consistency, request *pb.ListLogsRequest,
-) (*pb.ListLogsResponse, *Error) {
+) (page *pb.ListLogsResponse, lacksFirstSite bool, err *Error) {
 	if c.surveyor == nil {
-		return c.mostCompletePage(ctx, 0, consistency, request)
+		page, err = c.mostCompletePage(ctx, 0, consistency, request)
+		return page, false, err
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	c.awaitSites(ctx)
 	for {
-		asked := c.sitesToList(request.Prefix)
+		asked, lacksFirstSite := c.sitesToList(request.Prefix, request.AllowPartial)
 		page, err := c.mergedPage(ctx, asked, consistency, request)
 		// Otherwise a site has gone down, or has taken over some logs.
-		if ctx.Err() != nil || slices.Equal(asked, c.sitesToList(request.Prefix)) {
-			return page, err
+		current, _ := c.sitesToList(request.Prefix, request.AllowPartial)
+		if ctx.Err() != nil || slices.Equal(asked, current) {
+			return page, lacksFirstSite, err
 		}
 	}
 }
 
-// The sites to ask, sorted. The first one has the logs outside the links, and is left out while it is down.
-func (c *core) sitesToList(prefix string) []int {
-	var asked []int
+// The sites to ask, sorted. The first one has the logs outside the links, and only a partial listing leaves it out
+// while it is down.
+func (c *core) sitesToList(prefix string, allowPartial bool) (asked []int, lacksFirstSite bool) {
 	allLinked := false
 	for _, pattern := range c.surveyor.patterns() {
 		stem, isWildcard := strings.CutSuffix(strings.TrimSuffix(pattern, "/#"), "*")
 		if strings.HasPrefix(stem, prefix) || strings.HasPrefix(prefix, stem) {
 			asked = append(asked, c.surveyor.locate(stem, routineSurvey).site)
 		}
-		// No link includes the internal logs.
-		allLinked = allLinked || isWildcard && strings.HasPrefix(prefix, stem) && prefix != "" && prefix[0] != '_'
+		allLinked = allLinked || isWildcard && strings.HasPrefix(prefix, stem)
 	}
+	// No link includes the internal logs, but each site has its own, so they are never missed.
+	isInternal := strings.HasPrefix(prefix, "_")
+	needsFirst := !allLinked || isInternal || prefix == ""
 	answers := func(one contact) bool { return !one.asked.IsZero() && one.problem == nil }
-	if first := max(slices.IndexFunc(c.surveyor.snapshot(), answers), 0); len(asked) == 0 || first == 0 && !allLinked {
+	if first := max(slices.IndexFunc(c.surveyor.snapshot(), answers), 0); len(asked) == 0 || first == 0 && needsFirst {
 		asked = append(asked, first)
 	}
+	lacksFirstSite = !allLinked && !isInternal && !slices.Contains(asked, 0)
+	if lacksFirstSite && !allowPartial {
+		asked = append(asked, 0)
+	}
 	slices.Sort(asked)
-	return slices.Compact(asked)
+	return slices.Compact(asked), lacksFirstSite && allowPartial
 }
 
 func (c *Client) mergedPage(

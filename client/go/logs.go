@@ -228,7 +228,7 @@ func (c *Client) Logs(ctx context.Context, prefix string, consistency Consistenc
 	return func(yield func(LogInfo, error) bool) {
 		for page := ""; ; {
 			request := &pb.ListLogsRequest{Prefix: prefix, PageToken: page, Consistency: consistency.toWire()}
-			answer, err := c.listPage(ctx, consistency, request)
+			answer, _, err := c.listPage(ctx, consistency, request)
 			if err != nil {
 				yield(LogInfo{}, err)
 				return

@@ -103,7 +103,10 @@ func (c *core) awaitWriter(ctx context.Context, log string) *Error {
 // The index of the site for a call. After an error, no attempt may be made.
 func (c *core) chooseSite(call call) (int, *Error) {
 	if call.listing {
-		if c.surveyor != nil && !slices.Contains(c.sitesToList(call.log), call.site) {
+		if c.surveyor == nil {
+			return call.site, nil
+		}
+		if asked, _ := c.sitesToList(call.log, call.allowPartial); !slices.Contains(asked, call.site) {
 			return call.site, newError(ErrUnavailable, "the site is down, or has stopped writing these logs")
 		}
 		return call.site, nil

@@ -135,7 +135,18 @@ func TestRealSitesListEachLogAsItsWriterHasIt(t *testing.T) {
 	}
 	expect("local {a}/in {a}/new {a}/out ")
 	eu.end(0, syscall.SIGKILL)
-	expect("{a}/in {a}/new {a}/out ")
+	listed, err := client.AvailableLogs(t.Context(), "{", quorate.Consistency{})
+	check(t, err)
+	if len(listed.Logs) != 3 || !listed.LacksFirstSite {
+		t.Fatalf("expected the three linked logs, and a lacking site: %+v", listed)
+	}
+	brief, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	for log, err := range client.Logs(brief, "", quorate.Consistency{}) {
+		if err == nil {
+			t.Fatalf("a list that can't be complete has %s", log.Name)
+		}
+	}
 }
 
 func TestCallAfterATimeoutBeginsAtAnotherNode(t *testing.T) {

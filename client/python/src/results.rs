@@ -271,7 +271,8 @@ impl ToPython for LogsPage {
 impl ToPython for AvailableLogs {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let logs = self.logs.iter().map(|log| log.to_python(py)).collect::<PyResult<Vec<_>>>()?;
-        (logs, self.next_page.as_deref(), self.missing_groups.clone()).into_py_any(py)
+        let missing_groups = self.missing_groups.clone();
+        (logs, self.next_page.as_deref(), missing_groups, self.lacks_first_site).into_py_any(py)
     }
 }
 

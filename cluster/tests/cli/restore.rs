@@ -274,6 +274,7 @@ fn principals_are_printed_and_the_audit_log_gets_another_name() {
     assert_eq!(read(&new, "restored/_quorate/audit"), read(&old, "_quorate/audit"));
 
     assert!(!new.quorate_with(&["append", "restored/_quorate/audit"], b"x\n").status.success());
+    refused(&new, "fence restored/_quorate/audit", &["restored audit log"]);
 
     ok(&new, "log delete l --yes");
     assert!(ok(&new, &restore).contains("_quorate/audit is left out"));

@@ -33,8 +33,12 @@ struct Document {
     cluster_id: String,
     patterns: Vec<String>,
     excluded: Vec<String>,
-    /// The newest copy has no known damage, and nothing shows that it can't be read.
+    /// The newest copy has no known damage, nothing shows that it can't be read, and it or the copy
+    /// before it was read back.
     restorable: bool,
+    /// Only the last of these conditions is unmet.
+    #[serde(skip)]
+    awaits_verification: bool,
     /// Of the chain with that copy.
     verified: Option<Verified>,
     /// The number of archived principals.
@@ -125,15 +129,19 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
     let complete_until_ms = chains::complete_until_ms(&chains);
     let damage =
         |chain: &Chain| Some(format!("chain {}: {}", chain.number, chain.damaged.as_ref()?));
+    let seems_intact = complete_until_ms.is_some()
+        && !chains::has_open_damage(&chains)
+        && !unreadable.contains_key(&newest.header().chain);
+    let awaits_verification =
+        seems_intact && !was_read_back(&archive, &chains).await.map_err(failure)?;
     let mut document = Document {
         location: archive.location().to_owned(),
         name: manifest.name(),
         cluster_id: manifest.cluster_id.clone(),
         patterns: manifest.patterns.clone(),
         excluded: manifest.excluded.clone(),
-        restorable: complete_until_ms.is_some()
-            && !chains::has_open_damage(&chains)
-            && !unreadable.contains_key(&newest.header().chain),
+        restorable: seems_intact && !awaits_verification,
+        awaits_verification,
         verified,
         principals: newest.principals().len(),
         lacks_principals: newest.header().lacks_principals,
@@ -173,6 +181,21 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
     }
     output.answer(&document, || text(&document, output.color))?;
     Ok(if document.attention.is_empty() { Exit::Ok } else { Exit::Refused })
+}
+
+/// Whether the newest full copy was ever verified. While the archiver verifies a new chain, the one
+/// before it stands in, because a restore takes damaged records from there.
+async fn was_read_back(archive: &Archive, chains: &[Chain]) -> Result<bool, Error> {
+    let newest_two = chains.iter().rev().filter(|chain| chain.last_round > 0).take(2);
+    for chain in newest_two.filter(|chain| chains::is_sound(chain)) {
+        // Archivers of release 0.8.0 leave only the mark.
+        if archive.verification(chain.number).await?.completed_ms > 0
+            || archive.verified(chain.number).await? > 0
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Why a point's chain can't be read, now or according to the `recorded` failure of a verification.
@@ -287,6 +310,11 @@ fn text(document: &Document, color: bool) -> String {
         }
         None => "never completely".to_owned(),
     };
+    let restorable = match (document.restorable, document.awaits_verification) {
+        (true, _) => "yes",
+        (false, true) => "unknown until it is verified, by the archiver or with `archive verify`",
+        (false, false) => "not in full",
+    };
     let facts = [
         ("archive", document.location.clone()),
         ("name", document.name.clone()),
@@ -294,7 +322,7 @@ fn text(document: &Document, color: bool) -> String {
         ("patterns", patterns),
         ("logs", format!("{logs}, with {bytes}")),
         ("principals", principals),
-        ("restorable", if document.restorable { "yes" } else { "not in full" }.to_owned()),
+        ("restorable", restorable.to_owned()),
         ("verified", verified),
         ("exposure", exposure),
     ];

@@ -8,7 +8,7 @@
 //! | `dispatch`, `call`, `refusal` | from a request to its handler; what handlers get, and how they refuse |
 //! | `report` | lines for the operator |
 //! | `security` | TLS, SASL, and as whom the gateway calls the cluster |
-//! | `sites` | which of several sites has the gateways' own logs |
+//! | `sites`, `mixed_sites` | which of several sites has the gateways' own logs; gateways that know only one |
 //! | `brokers` | which gateways are alive, and which one has a partition or a group |
 //! | `topics` | topics as logs: metadata, creation, deletion and settings |
 //! | `tools` | the requests of tools about the cluster, ACLs, quotas and SCRAM |
@@ -25,6 +25,7 @@ mod connection;
 mod dispatch;
 mod fetch;
 mod groups;
+mod mixed_sites;
 mod produce;
 mod refusal;
 mod report;

@@ -135,6 +135,7 @@ async fn coordinate(gateway: &Arc<Gateway>) -> Infallible {
             never = gateway.brokers.maintain(&gateway.reporter) => match never {},
             () = groups::run(gateway.clone()) => {}
             never = transactions::run(gateway) => match never {},
+            never = crate::mixed_sites::watch(gateway) => match never {},
             () = gateway.sites.moves() => {}
         }
         gateway.report("moving the broker and its groups to the site that writes");

@@ -46,7 +46,7 @@ pub(crate) struct Origin {
 /// What the sites have last reported.
 struct Reports(Vec<Option<WhoAmIResponse>>);
 
-/// A link, as the site with the latest word reports it.
+/// A link, as the site with its highest term reports it.
 struct Newest<'a> {
     row: &'a LinkStatus,
     site: usize,

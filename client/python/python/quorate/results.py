@@ -173,7 +173,9 @@ class AvailableLogs:
 
     logs: list[LogInfo]
     missing_groups: list[int]
-    """The groups whose logs may be left out. The list is complete if there are none."""
+    """The groups whose logs may be left out. The list is complete if there are none, and no site is lacking."""
+    lacks_first_site: bool = False
+    """The first of several sites was down, so the logs that no link covers are left out."""
 
 
 @dataclass(frozen=True)

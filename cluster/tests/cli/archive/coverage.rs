@@ -1,9 +1,12 @@
 //! What an archive has and holds, and what it says about the rest.
 
-use std::fs;
+use std::{fs, thread, time::Duration};
 
 use super::{append, files, folder, has_alarm, is_held, offline, once, start_offset};
-use crate::cluster::{Cluster, program, text};
+use crate::{
+    cluster::{Cluster, program, text},
+    sites::Site,
+};
 
 #[test]
 fn a_new_log_is_held_from_its_creation_until_the_archive_is_forgotten() {
@@ -18,6 +21,38 @@ fn a_new_log_is_held_from_its_creation_until_the_archive_is_forgotten() {
     cluster.ok(&["archive", "forget", &folder(&cluster)]);
     cluster.ok(&["log", "create", "d", "--max-records", "2"]);
     assert!(!is_held(&cluster, "d"));
+}
+
+#[test]
+fn a_first_retention_drops_only_the_records_that_are_archived() {
+    let (source, mirror) = Site::pair();
+    append(&source, "l", 4);
+    let _runner = mirror.mirror("dr", &source, "l");
+    for site in [&source, &mirror] {
+        once(site, &[]);
+    }
+    append(&source, "l", 6);
+    mirror.wait("the records", |c| c.next_offset("l") == 10);
+    source.ok(&["log", "retention", "l", "--max-records", "1"]);
+    source.wait("the archived records expire", |c| start_offset(c, "l") > 0);
+    assert_eq!(start_offset(&source, "l"), 4);
+    assert_eq!(once(&source, &[]).0["records"], 6);
+    source.wait("the others expire", |c| start_offset(c, "l") == 9);
+    // The read waits for that trim.
+    assert_eq!(mirror.ok(&["read", "l", "--timeout", "60s"]).lines().count(), 6);
+    let (round, _) = once(&mirror, &[]);
+    assert_eq!([&round["records"], &round["new_gaps"]], [6, 0]);
+}
+
+#[test]
+fn an_archive_is_not_restorable_before_it_was_read_back() {
+    let cluster = Cluster::of(1);
+    append(&cluster, "l", 3);
+    once(&cluster, &["--no-verify"]);
+    let (code, status) = offline(&cluster, "status");
+    assert!(code == 0 && status["restorable"] == false, "{status}");
+    assert_eq!(offline(&cluster, "verify").0, 0);
+    assert_eq!(offline(&cluster, "status").1["restorable"], true);
 }
 
 #[test]
@@ -128,4 +163,25 @@ fn an_archiver_of_a_few_logs_speaks_only_for_its_own_archive() {
     fs::remove_dir_all(&to).unwrap();
     once(&cluster, &[]);
     assert!(!as_shop(&["archive", "forget", &to]).status.success());
+}
+
+#[test]
+fn keep_deletes_no_chain_while_its_successor_cannot_be_read_back() {
+    let cluster = Cluster::of(1);
+    append(&cluster, "l", 3);
+    let rotate = ["--no-verify", "--keep", "1s"];
+    cluster.wait("a second chain", |c| {
+        once(c, &rotate);
+        c.path("backup/000002").exists()
+    });
+    let (object, _) = files(&cluster.path("backup/000002/data")).pop_first().unwrap();
+    fs::remove_file(&object).unwrap();
+    std::os::unix::fs::symlink(&object, &object).unwrap();
+    cluster.fails(&["archive", "verify", &folder(&cluster)], 1);
+    // The second chain has to cover the period before the next run, which begins a third.
+    thread::sleep(Duration::from_secs(2));
+    let to = folder(&cluster);
+    let run = cluster.quorate(&[&["archive", "run", "--once", "--to", &to], &rotate[..]].concat());
+    assert!(text(&run.stderr).contains("Keeping the chains before 2"), "{run:?}");
+    assert!(cluster.path("backup/000001/rounds").exists());
 }

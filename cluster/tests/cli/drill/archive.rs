@@ -1,11 +1,16 @@
 //! `quorate drill archive`.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command, time::SystemTime};
 
+use quorate_client::Client;
 use quorate_local::Process;
 
 use super::{answer, append, finding, run};
-use crate::cluster::Cluster;
+use crate::{
+    archived_reads::files,
+    cluster::{Cluster, text},
+    sites::block_on,
+};
 
 fn is_empty(dir: &Path) -> bool {
     fs::read_dir(dir).expect("a folder").next().is_none()
@@ -64,4 +69,52 @@ fn a_drill_restores_verifies_and_leaves_nothing_behind() {
         process.signal(signal).expect("it runs");
         cluster.wait("the cleanup", |_| is_empty(&temp) && !process.is_running());
     }
+}
+
+#[test]
+fn a_drill_fails_for_a_topic_that_lacks_a_partition() {
+    let cluster = Cluster::of(1);
+    let archive = cluster.path("archive").display().to_string();
+    run(&cluster, "topic create clicks --partitions 3");
+    block_on(async {
+        let client = Client::builder().endpoints([cluster.address(1)]).build().expect("a client");
+        client.delete_log("clicks/2", None).await.expect("it exists");
+    });
+    run(&cluster, &format!("archive run --once --to {archive}"));
+    let failed = answer(&cluster, &["drill", "archive", &archive], 4);
+    finding(&failed, "completeness", "clicks lacks partitions: 2");
+}
+
+#[test]
+fn keep_spares_the_older_chain_that_a_drill_reads() {
+    let cluster = Cluster::of(1);
+    let archive = cluster.path("archive").display().to_string();
+    let rotate = ["archive", "run", "--once", "--no-verify", "--keep", "1s", "--to", &archive];
+    append(&cluster, "l", "1\n");
+    cluster.ok(&rotate);
+    let at = SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_millis().to_string();
+    let object = files(&cluster.path("archive/000001/data")).remove(0);
+    cluster.wait("a second chain", |c| {
+        c.ok(&rotate);
+        c.path("archive/000002").exists()
+    });
+    let drill = ["drill", "archive", &archive, "--at", &at];
+    let is_pinned = || {
+        let marks = files(&cluster.path("archive/marks"));
+        marks.iter().any(|mark| mark.to_string_lossy().contains("000001.restoring-"))
+    };
+    assert_eq!(answer(&cluster, &drill, 0)["chain"], 1);
+    assert!(!is_pinned());
+
+    // Reading a pipe without a writer never ends.
+    fs::remove_file(&object).expect("it exists");
+    assert!(Command::new("mkfifo").arg(&object).status().expect("mkfifo runs").success());
+    let mut process = Process::new(cluster.path("drill.log"));
+    process.start(cluster.command(&drill)).expect("quorate starts");
+    cluster.wait("the pin", |_| is_pinned());
+    cluster.wait("the archiver spares the chain", |c| {
+        let said = text(&c.quorate(&rotate).stderr);
+        assert!(object.exists(), "{said}");
+        said.contains("Keeping chain 1")
+    });
 }

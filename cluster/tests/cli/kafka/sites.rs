@@ -174,3 +174,15 @@ fn members_and_producers_continue_through_switches_and_without_the_old_site() {
     member.commit(8, &[(1, 3, "")]).unwrap();
     assert_eq!(read(&gateway, 0, 0), Ok(vec![0; 3]));
 }
+
+#[test]
+fn gateways_warn_while_only_some_of_them_know_both_sites() {
+    let (eu, us) = Site::pair();
+    let _runner = us.mirror("dr", &eu, TOPIC);
+    let following = Gateway::start(&eu, &["--other-site", &us.profile]);
+    let staying = Gateway::start(&eu, &[]);
+    let warning = format!("Restart these with --other-site: broker 2 at {}\n", staying.address);
+    for gateway in [&following, &staying] {
+        eu.wait("the warning", |_| gateway.process.output().unwrap().contains(&warning));
+    }
+}

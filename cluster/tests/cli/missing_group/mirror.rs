@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{apart, append, lose_group, with_logs};
+use super::{apart, append, fails_with, lose_group, with_logs};
 use crate::{cluster::text, sites::Site};
 
 #[track_caller]
@@ -82,6 +82,17 @@ fn the_other_groups_of_a_copy_get_records_but_no_cursors_and_confirm_nothing() {
     await_cause(&copy, "no majority in group 2");
     let unconfirmed = || source.json(&["mirror", "status"])["links"][0]["unconfirmed_ms"].is_u64();
     assert!(unconfirmed());
+    let drill = ["drill", "link", "dr", "--from", &source.profile, "--timeout", "2s"];
+    copy.wait("the cause in the drill", |c| {
+        let output = c.quorate(&drill);
+        assert!(!output.status.success(), "{output:?}");
+        output.status.code() == Some(4) && text(&output.stdout).contains("no majority in group 2")
+    });
+    let switch = ["mirror", "switch", "dr", "--from", &source.profile, "--timeout", "2s"];
+    fails_with(&copy, &switch, "nothing was changed: this site has no majority in group 2");
+    let promote = ["mirror", "promote", "dr", "--timeout", "2s"];
+    fails_with(&copy, &promote, "this site has no majority in group 2");
+    append(&source, "spare", "the source still writes");
 
     copy.cluster.start_node(4);
     await_copy(&copy, "yonder", "result\n");

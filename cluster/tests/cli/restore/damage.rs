@@ -194,3 +194,23 @@ fn keep_spares_the_chain_of_an_unfinished_restore() {
     ok(&cluster, &expire);
     assert!(!object.exists());
 }
+
+#[test]
+fn a_restore_without_a_pin_is_not_told_to_continue_once_its_chain_is_deleted() {
+    let cluster = Cluster::of(1);
+    let other = Cluster::another(1);
+    append(&cluster, "l", "a");
+    let restore = format!("{} --round 1:1 --no-precheck --no-pin", archive(&cluster));
+    next_chain(&cluster);
+    fs::remove_file(objects(&cluster).remove(0)).unwrap();
+    // The second chain would supply the records.
+    fs::rename(cluster.path("archive/000002"), cluster.path("aside")).unwrap();
+    refused(&other, &restore, &["unfinished"]);
+    fs::rename(cluster.path("aside"), cluster.path("archive/000002")).unwrap();
+    let expire = format!("archive run --once --keep 1s --to {}", cluster.path("archive").display());
+    cluster.wait("the chain's deletion", |cluster| {
+        ok(cluster, &expire);
+        !cluster.path("archive/000001/rounds").exists()
+    });
+    refused(&other, &restore, &["can't be continued", "another --prefix", "the source lacks"]);
+}

@@ -1,6 +1,6 @@
 //! What each site knows about the other, and tells its operator.
 
-use std::fs;
+use std::{fs, time::Instant};
 
 use quorate_client::copy::{Change, Cut, LinkKey, Open, ProveRequest, ProvenGroup, RunnerStatus};
 use serde_json::{Value, json};
@@ -41,6 +41,35 @@ fn a_source_misses_its_mirror_although_the_runner_lives() {
     eu.wait("the alarm", |eu| alarms(eu).contains("no contact with its mirror"));
     us.cluster.start_node(1);
     eu.wait("no alarm", |eu| !alarms(eu).contains("link_behind"));
+}
+
+#[test]
+fn a_runner_that_waits_for_a_hung_mirror_reports_no_contact() {
+    let (eu, us) = Site::pair();
+    us.ok(&line("create", &eu, &["--logs", "a", "--max-age", "2s"]));
+    let _runner = us.run("dr", &eu, &["--timeout", "10m"]);
+    eu.wait("a contact", |_| link(&eu)["last_contact_ms"].is_u64());
+    us.pause_node(1);
+    await_attention(&eu, "no contact with its mirror");
+}
+
+#[test]
+fn a_restarted_source_remembers_how_long_its_mirror_has_been_silent() {
+    let (mut eu, us) = Site::pair();
+    let mut runner = us.mirror("dr", &eu, "a");
+    us.ok(&line("set", &eu, &["--max-age", "4s"]));
+    eu.wait("a contact", |_| link(&eu)["last_contact_ms"].is_u64());
+    put(&eu, "a", "1\n");
+    us.wait("the record", |_| us.quorate(&["read", "a"]).stdout == b"1\n");
+    runner.stop();
+    let stopped = Instant::now();
+    await_attention(&eu, "no contact with its mirror");
+    put(&eu, "a", "2\n");
+    eu.cluster.kill_node(1);
+    let silence_ms = stopped.elapsed().as_millis() as u64;
+    eu.cluster.start_node(1);
+    eu.ok(&["log", "list", "--timeout", "60s"]);
+    eu.wait("the earlier silence", |_| link(&eu)["last_contact_ms"].as_u64() > Some(silence_ms));
 }
 
 #[test]

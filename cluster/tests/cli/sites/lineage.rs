@@ -1,6 +1,6 @@
 //! Copies that follow a fork: the old site, the mirrors below it, and a second mirror.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use quorate_client::{
     Consistency, LogInfo,
@@ -42,14 +42,20 @@ pub fn saving(site: &Site, command: &str, link: &str, other: &Site) -> String {
         "--save-lost",
         dir.to_str().unwrap(),
     ]);
+    let values = saved_in(&dir);
+    fs::remove_dir_all(dir).unwrap();
+    values
+}
+
+/// The values in a folder of lost records, sorted.
+pub fn saved_in(dir: &Path) -> String {
     let mut values = Vec::new();
-    for file in fs::read_dir(&dir).unwrap() {
+    for file in fs::read_dir(dir).unwrap() {
         for line in fs::read_to_string(file.unwrap().path()).unwrap().lines() {
             let record: serde_json::Value = serde_json::from_str(line).unwrap();
             values.extend(record["value"].as_str().map(str::to_owned));
         }
     }
-    fs::remove_dir_all(dir).unwrap();
     values.sort();
     values.join(" ")
 }

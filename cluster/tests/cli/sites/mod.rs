@@ -14,6 +14,7 @@ mod lineage;
 mod payments;
 mod placed;
 mod profile;
+mod rehearsals;
 mod tables;
 mod went_back;
 

@@ -149,6 +149,11 @@ fn an_incomplete_table_is_named_by_a_promotion_and_completed_by_a_switch() {
     assert!(preview.contains("Incomplete tables: 1"), "{preview}");
     let logs = us.json(&["mirror", "promote", "dr"])["logs"].take();
     assert_eq!(logs, json!([{"log": "t", "next_offset": 10, "partial": true, "incomplete": true}]));
+    let archive = us.path("archive").display().to_string();
+    us.ok(&["archive", "run", "--once", "--to", &archive]);
+    let drilled = us.quorate(&["drill", "archive", &archive]);
+    assert_eq!(drilled.status.code(), Some(4), "{drilled:?}");
+    assert!(text(&drilled.stdout).contains("table t may lack rows"), "{drilled:?}");
 
     let rows = table.rows();
     us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);

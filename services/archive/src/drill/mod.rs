@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `restore` | runs `quorate restore`, the very command that a recovery would use |
 //! | `compare` | reads the archive and the cluster again, independently of the restore |
+//! | `pin` | keeps an older chain from being deleted meanwhile |
 //!
 //! The caller provides the cluster.
 
 mod compare;
+mod pin;
 mod restore;
 
 use std::{
@@ -31,7 +33,7 @@ use quorate_proto::{groups::name_groups, route::AUDIT_LOG};
 use serde::Serialize;
 use serde_json::json;
 
-use self::restore::Plan;
+use self::{pin::Pins, restore::Plan};
 use crate::store_args::{StoreArgs, failure, printable};
 
 /// An archive knows only its cluster's id, and the default profile may lead to any other.
@@ -132,24 +134,37 @@ impl<'a> Drill<'a> {
     /// The drill could not be made on this machine. Problems of the archive are findings.
     pub fn run<'s>(&'s mut self, stage: &'s Stage<'_>) -> LocalBoxFuture<'s, Result<(), Failure>> {
         Box::pin(async move {
-            let Some(plan) = self.restore(stage).await? else { return Ok(()) };
-            self.output.note("Comparing the cluster with the archive.");
-            let began = Instant::now();
-            let point = self.archive.point(plan.archive.chain, plan.archive.round).await;
-            let point = point.map_err(failure)?;
-            let differences =
-                compare::run(&self.archive, &point, &plan, &stage.client, self.output).await?;
-            self.figures.verify_ms = Some(began.elapsed().as_millis() as u64);
-            self.report.begin("content");
-            let verify = self.command("verify");
-            for difference in differences {
-                self.report.fail(difference).fix(&verify);
+            let pins = Pins::new(self.archive.clone(), self.output);
+            let ended = tokio::select! {
+                ended = self.rehearse(stage, &pins) => ended,
+                never = pins.keep_checking() => match never {},
+            };
+            pins.release().await;
+            if ended.is_err() || self.figures.verify_ms.is_none() {
+                pins.check_still_stored().await?;
             }
-            self.check_completeness(&plan, &point);
-            self.check_principals(&point);
-            self.check_limits(&point);
-            Ok(())
+            ended
         })
+    }
+
+    async fn rehearse(&mut self, stage: &Stage<'_>, pins: &Pins) -> Result<(), Failure> {
+        let Some(plan) = self.restore(stage, pins).await? else { return Ok(()) };
+        self.output.note("Comparing the cluster with the archive.");
+        let began = Instant::now();
+        let point = self.archive.point(plan.archive.chain, plan.archive.round).await;
+        let point = point.map_err(failure)?;
+        let differences =
+            compare::run(&self.archive, &point, &plan, &stage.client, self.output).await?;
+        self.figures.verify_ms = Some(began.elapsed().as_millis() as u64);
+        self.report.begin("content");
+        let verify = self.command("verify");
+        for difference in differences {
+            self.report.fail(difference).fix(&verify);
+        }
+        self.check_completeness(&plan, &point);
+        self.check_principals(&point);
+        self.check_limits(&point);
+        Ok(())
     }
 
     fn command(&self, subcommand: &str) -> String {
@@ -157,7 +172,7 @@ impl<'a> Drill<'a> {
     }
 
     /// Returns the plan that was carried out, unless the restore has failed.
-    async fn restore(&mut self, stage: &Stage<'_>) -> Result<Option<Plan>, Failure> {
+    async fn restore(&mut self, stage: &Stage<'_>, pins: &Pins) -> Result<Option<Plan>, Failure> {
         self.report.begin("restore");
         let mut restored = restore::plan(self.args, stage).await?;
         let reference_ms = self.args.at.as_ref().map_or(u64::MAX, |at| at.ms).min(units::now_ms());
@@ -165,6 +180,7 @@ impl<'a> Drill<'a> {
         if let Ok(plan) = &restored {
             let bytes = plan.bytes;
             check_space(bytes, stage.free_bytes)?;
+            pins.begin(plan.archive.chain).await;
             self.output.note(&format!("Restoring {}.", units::bytes(bytes)));
             restored = restore::run(self.args, stage, bytes, self.output).await?;
         }

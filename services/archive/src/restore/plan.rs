@@ -25,7 +25,7 @@ use super::{
 use crate::store_args::failure;
 
 const ABANDON: &str = "to start again, use another --prefix, because its logs may have records that \
-                       these survivors lack";
+                       the source lacks";
 
 pub(super) struct Plan {
     pub label: Label,

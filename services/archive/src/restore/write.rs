@@ -166,6 +166,10 @@ impl Writer<'_> {
             (None, _) => return Ok(()),
         };
         while let Some(block) = blocks.next().await {
+            if let Err(quorate_archive::Error::NoSuchRound { chain, .. }) = &block {
+                let what = format!("chain {chain} was deleted, as an archiver's --keep does");
+                return Err(plan::cannot_continue(Failure::refused(what)));
+            }
             let damaged = block.as_ref().is_err_and(|error| error.damage().is_some());
             match explained(&archived.archive, block).await {
                 Ok(block) => {

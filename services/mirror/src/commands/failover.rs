@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, path::Path};
 
-use quorate_client::LogInfo;
+use quorate_client::{Client, LogInfo};
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -10,17 +10,19 @@ use quorate_kit::{
     sdk, shell,
     target::Target,
 };
-use quorate_proto::{patterns::Incomplete, topics::split_name};
+use quorate_proto::{groups::name_groups, patterns::Incomplete, topics::split_name};
 use serde_json::{Value, json};
 
 use super::{
     args::{PromoteArgs, RejoinArgs},
     checks,
     lost::{self, Keep, Saver},
-    sites::Sites,
+    sites::{DIAGNOSIS_TIMEOUT, Sites},
     time, topics,
 };
-use crate::{Error, Loss, LostLog, LostTopic, Preview, topics::name_topics};
+use crate::{
+    Error, Loss, LostLog, LostTopic, Preview, status::missing_groups, topics::name_topics,
+};
 
 /// A longer list would delay the promotion, and hide the age.
 const SHOWN_LOGS: usize = 50;
@@ -34,9 +36,10 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     let (name, force) = (&args.name, args.force);
     let client = sdk::client(global)?;
     let operand = shell::operand(name);
+    let from = super::other_profile(global);
     let alternatives = format!(
-        "`quorate mirror switch --from PROFILE {operand}` moves the writers here without loss, and \
-         `quorate mirror delete --keep-copies --from PROFILE {operand}` makes both sites writable"
+        "`quorate mirror switch --from {from} {operand}` moves the writers here without loss, and \
+         `quorate mirror delete --keep-copies --from {from} {operand}` makes both sites writable"
     );
     if force && crate::source_answers(&client, name).await? {
         return Err(Failure::refused(format!(
@@ -45,7 +48,10 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         ))
         .advise(alternatives));
     }
-    let preview = crate::preview(&client, name).await?;
+    let preview = match crate::preview(&client, name).await {
+        Ok(preview) => preview,
+        Err(error) => return Err(explain_outage(&client, error).await),
+    };
     // A closed pipe must not end the command as a success before it has promoted.
     if !output.is_json() {
         output.print(&preview_text(&preview, output.color)).unwrap_or_else(|e| output.fail(&e));
@@ -80,12 +86,29 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         true => format!(
             "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
              The other site may accept appends until a runner reaches it. When it is back, run:\n  \
-             quorate mirror rejoin --from PROFILE --save-lost DIR {operand}\n\
+             quorate mirror rejoin --from {from} --save-lost DIR {operand}\n\
              Other mirrors of that site can follow this one; see quorate mirror follow --help.\n",
             bound.unwrap_or_default()
         ),
     })?;
     Ok(if force { Exit::Ok } else { Exit::Refused })
+}
+
+/// Names the groups without a majority that keep a site from being promoted.
+async fn explain_outage(client: &Client, error: Error) -> Failure {
+    if !error.is_outage() {
+        return error.into();
+    }
+    let quick = client.with_timeout(DIAGNOSIS_TIMEOUT);
+    // The original error already describes a site that doesn't answer at all.
+    let missing = Box::pin(missing_groups(&quick)).await.unwrap_or_default();
+    if missing.is_empty() {
+        return error.into();
+    }
+    let what = format!("this site has no majority in {}", name_groups(missing));
+    Failure { what, ..Failure::from(error) }
+        .at("a promotion needs every group; nothing was changed")
+        .advise("`quorate status` shows which voters are down; start them, and repeat")
 }
 
 fn is_incomplete(log: &LogInfo) -> bool {

@@ -130,7 +130,7 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
     let paused = switched.paused.filter(|_| !switched.resumed);
     let paused_ms = paused.map(|paused| paused.as_millis() as u64);
     let state = format!(
-        "This site is the source of {name}, in term {term}. Clients that were given both sites follow by themselves; point the others at this one."
+        "This site is the source of {name}, in term {term}. Clients that were given both sites follow automatically; point the others at this one."
     );
     let text = match paused_ms.map(time) {
         _ if !incomplete.is_empty() => format!("{state}\n{}", topics::incomplete_text(&incomplete)),

@@ -58,3 +58,12 @@ pub fn run<'a>(
 fn time(ms: u64) -> String {
     units::duration(std::time::Duration::from_millis(ms))
 }
+
+/// The argument of `--from` in a printed command: the other site's profile if the caller has named
+/// exactly one, or else a placeholder. A command refuses a site that is not its link's.
+fn other_profile(global: &Global) -> String {
+    match global.other_sites.profiles.as_slice() {
+        [only] => quorate_kit::shell::path(only),
+        _ => "PROFILE".to_owned(),
+    }
+}

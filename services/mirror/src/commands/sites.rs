@@ -15,7 +15,7 @@ use quorate_proto::groups::name_groups;
 use crate::{Error, Mirror, status::missing_groups};
 
 /// A command that has already timed out must not wait as long again for the cause.
-const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
+pub const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 
 const PROFILE: &str = "the other site's profile needs endpoints = [\"HOST:PORT\"]; for TLS, add ca, \
                        and either token_file or certificate and key";

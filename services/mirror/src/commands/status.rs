@@ -12,7 +12,7 @@ use quorate_kit::{
 use quorate_proto::groups::name_groups;
 use serde_json::{Value, json};
 
-use super::time;
+use super::{other_profile, time};
 use crate::{
     Link, Role,
     run::{OF_THE_SOURCE, name_the_source},
@@ -47,11 +47,12 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
             Vec::new()
         }),
     };
+    let from = other_profile(global);
     let attention = |link| {
-        let state = outage(link, &missing).or_else(|| attention(link, status.groups));
+        let state = outage(link, &missing).or_else(|| attention(link, status.groups, &from));
         state
             .into_iter()
-            .chain(partial(link))
+            .chain(partial(link, &from))
             .chain(expiring(link))
             .reduce(|first, second| format!("{first} {second}"))
     };
@@ -132,8 +133,8 @@ fn partial_topics(link: &Link) -> BTreeSet<String> {
 }
 
 /// Why the link has to be extended, if it has to be.
-fn partial(link: &Link) -> Option<String> {
-    let extend = format!("`quorate mirror extend --from PROFILE {}`", shell::operand(&link.name));
+fn partial(link: &Link, from: &str) -> Option<String> {
+    let extend = format!("`quorate mirror extend --from {from} {}`", shell::operand(&link.name));
     if link.groups.iter().any(|row| row.patterns != link.patterns) {
         return Some(format!("An extension of this link is unfinished. Finish it with {extend}."));
     }
@@ -163,7 +164,7 @@ fn outage(link: &Link, missing: &[u32]) -> Option<String> {
 }
 
 /// What is wrong with the link, and what to do.
-fn attention(link: &Link, groups: u32) -> Option<String> {
+fn attention(link: &Link, groups: u32, from: &str) -> Option<String> {
     let (name, max_age, max_loss) =
         (shell::word(&link.name), link.limits.max_age_ms, link.limits.max_loss_ms);
     let runner =
@@ -182,19 +183,19 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
         }
         Role::Mixed if link.groups.iter().any(|group| group.forced) => format!(
             "A promotion or a rejoin was interrupted. Repeat quorate mirror promote {name} --force, \
-             or quorate mirror rejoin {name} --from PROFILE --save-lost DIR."
+             or quorate mirror rejoin {name} --from {from} --save-lost DIR."
         ),
         // A seal doesn't record whether a switch or a promotion has caused it.
         Role::Mixed => format!(
             "Only some groups accept appends here. If the other site was promoted by force, both \
              sites accept them: stop the writers here, and run \
-             `quorate mirror rejoin {name} --from PROFILE --save-lost DIR`. Otherwise a switch was \
+             `quorate mirror rejoin {name} --from {from} --save-lost DIR`. Otherwise a switch was \
              interrupted, and some logs have no writing site. Repeat quorate \
              --profile NEW_SOURCE --no-env mirror switch {name} --from OLD_SOURCE."
         ),
         Role::Forced => format!(
             "This site was promoted by force, and has no mirror. When the other site is back, run \
-             quorate mirror rejoin {name} --from PROFILE --save-lost DIR."
+             quorate mirror rejoin {name} --from {from} --save-lost DIR."
         ),
         Role::Copy if link.groups.iter().any(|row| row.diverged) => format!(
             "The source has gone back in time; it may have been started from old copies of its disks. \
@@ -205,11 +206,11 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
         ),
         Role::Copy if has_notice(LinkNotice::Overruled) => format!(
             "The other site was promoted by force, and nothing is copied until this one has \
-             rejoined. Run `quorate mirror rejoin {name} --from PROFILE --save-lost DIR`."
+             rejoined. Run `quorate mirror rejoin {name} --from {from} --save-lost DIR`."
         ),
         Role::Copy if has_notice(LinkNotice::Switching) => format!(
             "A switch to this site is unfinished, so there may be no writing site. If it was \
-             interrupted, repeat `quorate mirror switch {name} --from PROFILE`."
+             interrupted, repeat `quorate mirror switch {name} --from {from}`."
         ),
         Role::Copy if max_age > 0 && link.age_ms.is_none() => format!(
             "The copy has no proven age. {runner} If a switch was interrupted, repeat it at the \

@@ -355,11 +355,11 @@ class Calls:
         found: list[LogInfo] = []
         page = None
         while True:
-            logs, page, missing_groups = await wait(self._client.list_available_logs(prefix, page))
+            logs, page, missing_groups, lacks_first_site = await wait(self._client.list_available_logs(prefix, page))
             found += logs
             if page is None:
                 # A group stays missing on all later pages.
-                return AvailableLogs(found, missing_groups)
+                return AvailableLogs(found, missing_groups, lacks_first_site)
 
     async def trim_log(self, name: str, before_offset: int, *, incarnation: int | None = None) -> Trim:
         """Removes all records before an offset permanently. The others keep their offsets.
