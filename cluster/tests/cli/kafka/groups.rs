@@ -1,6 +1,8 @@
 //! Consumer groups and their offsets, also while coordinators change.
 
 pub mod client;
+pub mod consumers;
+mod rules;
 
 use kafka_protocol::{
     ResponseError::*,
@@ -51,28 +53,28 @@ fn a_group_lives_and_is_deleted_in_every_version() {
         let find = FindCoordinatorRequest::default().with_key(text(&name));
         let found = member.call(up_to(3), &find, |answer| answer.error_code).unwrap();
         assert_eq!(format!("{}:{}", found.host, found.port), gateway.address);
-        let joined = member.join(up_to(7), SUBSCRIPTION).unwrap();
+        let joined = member.join(up_to(9), SUBSCRIPTION).unwrap();
         assert_eq!((&joined.leader, &joined.members[0].metadata[..]), (&member.id, SUBSCRIPTION));
         assert_eq!(member.sync(up_to(5), b"\xff\0").unwrap(), &b"\xff\0"[..]);
         assert_eq!(member.heartbeat(up_to(4)), Ok(()));
-        let described = tool.describe(up_to(5)).unwrap();
+        let described = tool.describe(up_to(6)).unwrap();
         assert_eq!((&*described.group_state, &*described.protocol_data), ("Stable", "range"));
         assert_eq!(described.members[0].member_assignment, &b"\xff\0"[..]);
-        assert!(tool.is_listed(up_to(4)));
+        assert!(tool.is_listed(up_to(5)));
 
         // The offset is past the end of the log.
         let (offset, metadata) = (i64::from(version) + 1, "\0é".repeat(1365));
         member.commit(version.max(2), &[(1, offset, &metadata)]).unwrap();
         let both = [(0, -1, String::new()), (1, offset, metadata)];
-        assert_eq!(tool.fetch(version.clamp(1, 7), Some(&[0, 1])).unwrap(), both);
-        assert_eq!(tool.fetch(version.clamp(2, 7), None).unwrap(), both[1..]);
+        assert_eq!(tool.fetch(version.max(1), Some(&[0, 1])).unwrap(), both);
+        assert_eq!(tool.fetch(version.max(2), None).unwrap(), both[1..]);
         assert_eq!(member.commit(8, &[(1, 0, &"x".repeat(4097))]), Err(OffsetMetadataTooLarge));
         assert_eq!(member.commit(8, &[(2, 0, "")]), Err(UnknownTopicOrPartition));
         assert_eq!(tool.commit(8, &[(1, 0, "")]), Err(UnknownMemberId));
         assert_eq!(tool.delete_offset(1), Err(GroupSubscribedToTopic));
         assert_eq!(tool.delete(up_to(2)), Err(NonEmptyGroup));
 
-        assert_eq!(member.leave(up_to(4)), Ok(()));
+        assert_eq!(member.leave(up_to(5)), Ok(()));
         assert_eq!(member.leave(up_to(4)), Err(UnknownMemberId));
         assert_eq!(tool.commit(8, &[(0, 9, ""), (0, -1, "the last one counts")]), Ok(()));
         assert_eq!(tool.delete_offset(1), Ok(()));
@@ -80,9 +82,56 @@ fn a_group_lives_and_is_deleted_in_every_version() {
         assert_eq!(tool.delete(up_to(2)), Ok(()));
         assert_eq!(tool.delete(up_to(2)), Err(GroupIdNotFound));
         assert_eq!(&*tool.describe(up_to(5)).unwrap().group_state, "Dead");
+        assert_eq!(tool.describe(6).err(), Some(GroupIdNotFound));
     };
-    std::thread::scope(|scope| (0..=8).for_each(|version| _ = scope.spawn(move || life(version))));
+    std::thread::scope(|scope| (0..=9).for_each(|version| _ = scope.spawn(move || life(version))));
     assert!(!cluster.ok(&["cursor", "list", TOPIC]).contains("kafka:"));
+
+    let names = ["one", "two"];
+    let mut tools = names.map(|name| Member::new(gateway.connect(), name));
+    tools[1].commit(9, &[(0, 2, "")]).unwrap();
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(names.map(text).into());
+    let found = tools[0].call(6, &find, |answer| answer.coordinators[0].error_code).unwrap();
+    let addresses = found.coordinators.iter().map(|c| (&*c.key, format!("{}:{}", c.host, c.port)));
+    assert!(addresses.eq(names.map(|name| (name, gateway.address.clone()))));
+    let groups = tools.iter().map(|tool| tool.fetch_group(8, Some(&[0]))).collect();
+    let batch = OffsetFetchRequest::default().with_groups(groups);
+    let fetched = tools[0]
+        .call(8, &batch, |answer| answer.groups[0].error_code.max(answer.groups[1].error_code))
+        .unwrap();
+    let offsets = fetched.groups.iter().map(|group| group.topics[0].partitions[0].committed_offset);
+    assert!(offsets.eq([-1, 2]));
+}
+
+/// The crate `kafka_protocol` lacks these versions.
+#[test]
+fn the_oldest_commit_and_the_newest_deletion_are_served() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 1, &[]);
+    let mut tool = Member::new(gateway.connect(), "g");
+    let mut call = |request: &[&[u8]], expected: &[u8]| {
+        cluster.wait("a coordinator", |_| {
+            let mut connection = gateway.connect();
+            connection.send_frame(&request.concat());
+            connection.receive_frame().unwrap() == expected
+        });
+        tool.fetch(7, Some(&[0])).unwrap().remove(0)
+    };
+    let partition: &[u8] = b"\0\0\0\x01\0\x06orders\0\0\0\x01\0\0\0\0";
+    let commit: [&[u8]; 6] = [
+        b"\0\x08\0\x01\0\0\0\x07\0\0",
+        b"\0\x01g\xff\xff\xff\xff\0\0",
+        partition,
+        &5_i64.to_be_bytes(),
+        &(-1_i64).to_be_bytes(),
+        b"\0\x04note",
+    ];
+    let committed = [b"\0\0\0\x07", partition, b"\0\0"].concat();
+    assert_eq!(call(&commit, &committed), (0, 5, "note".to_owned()));
+    let delete: [&[u8]; 2] = [b"\0\x2a\0\x03\0\0\0\x07\0\0\0", b"\x02\x02g\0"];
+    let deleted = b"\0\0\0\x07\0\0\0\0\0\x02\x02g\0\0\0\0\0";
+    assert_eq!(call(&delete, deleted), (0, -1, String::new()));
 }
 
 #[test]
@@ -191,7 +240,7 @@ fn a_successor_continues_and_the_commits_of_a_paused_coordinator_come_too_late()
 }
 
 #[test]
-fn a_group_belongs_to_its_principal_and_an_outage_never_looks_like_a_missing_offset() {
+fn a_group_is_closed_to_strangers_and_an_outage_never_looks_like_a_missing_offset() {
     let mut cluster = Cluster::secured_as("0b7e2f64-3c1d-4a58-8e96-5f2a7c9d1e30", 1);
     let token = |name: &str, rule: &str| {
         cluster.ok(&["access", "add", name, "--allow", rule]);
@@ -208,6 +257,8 @@ fn a_group_belongs_to_its_principal_and_an_outage_never_looks_like_a_missing_off
     let (mut billing, mut other) = (member("billing", "read:orders"), member("other", "read:x"));
     assert_eq!(other.commit(8, &[(0, 1, "")]), Err(TopicAuthorizationFailed));
     assert_eq!(other.fetch(7, Some(&[0])), Err(TopicAuthorizationFailed));
+    billing.join(7, SUBSCRIPTION).unwrap();
+    billing.sync(5, b"").unwrap();
     billing.commit(8, &[(0, 5, "")]).unwrap();
 
     cluster.kill_node(1);
@@ -232,8 +283,10 @@ fn a_group_belongs_to_its_principal_and_an_outage_never_looks_like_a_missing_off
         other.delete_offset(0).err(),
         other.delete(2).err(),
     ];
-    assert_eq!(refusals, [Some(GroupAuthorizationFailed); 7], "the owner is stored");
+    assert_eq!(refusals, [Some(GroupAuthorizationFailed); 7], "the member is stored");
     assert!(billing.is_listed(4) && !other.is_listed(4));
+    billing.leave(4).unwrap();
+    assert_eq!(other.delete(2), Err(GroupAuthorizationFailed));
     assert_eq!(billing.delete(2), Ok(()));
     assert_eq!(billing.offset(), -1);
 }

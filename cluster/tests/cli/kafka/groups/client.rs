@@ -10,7 +10,9 @@ use kafka_protocol::{
         describe_groups_response::DescribedGroup,
         join_group_request::JoinGroupRequestProtocol,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
-        offset_fetch_request::OffsetFetchRequestTopic,
+        offset_fetch_request::{
+            OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+        },
         sync_group_request::SyncGroupRequestAssignment,
         *,
     },
@@ -166,11 +168,35 @@ impl Member {
         OffsetFetchRequest::default().with_group_id(self.group.clone()).with_topics(topics)
     }
 
+    /// Its part of a request of version 8 or later.
+    pub fn fetch_group(&self, version: i16, partitions: Option<&[i32]>) -> OffsetFetchRequestGroup {
+        let topic = OffsetFetchRequestTopics::default().with_name(topic(TOPIC));
+        let topics = partitions.map(|named| vec![topic.with_partition_indexes(named.to_vec())]);
+        let group = OffsetFetchRequestGroup::default()
+            .with_group_id(self.group.clone())
+            .with_topics(topics);
+        match version {
+            ..9 => group,
+            _ => group.with_member_id(Some(self.id.clone())).with_member_epoch(self.generation),
+        }
+    }
+
     pub fn fetch(
         &mut self,
         version: i16,
         partitions: Option<&[i32]>,
     ) -> Result<Vec<(i32, i64, String)>, ResponseError> {
+        if version >= 8 {
+            let request = OffsetFetchRequest::default()
+                .with_groups(vec![self.fetch_group(version, partitions)]);
+            let mut answer = self.call(version, &request, |answer| answer.groups[0].error_code)?;
+            let partitions = answer.groups.remove(0).topics.into_iter().flat_map(|t| t.partitions);
+            let offsets = partitions.map(|p| {
+                result(p.error_code)?;
+                Ok((p.partition_index, p.committed_offset, p.metadata.unwrap().to_string()))
+            });
+            return offsets.collect();
+        }
         let first_error = |answer: &OffsetFetchResponse| {
             let codes = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
             codes.chain([answer.error_code]).find(|code| *code != 0).unwrap_or(0)
