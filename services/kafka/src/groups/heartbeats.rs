@@ -175,7 +175,18 @@ async fn serve(call: &Call, name: &str, heartbeat: &Heartbeat) -> Result<(Beat, 
             };
             Ok(beat.map(|beat| (beat, group.consumers.is_stable())))
         })
-    })??;
+    })?;
+    if !answer.as_ref().is_ok_and(|(beat, _)| beat.assignment.is_none()) {
+        // A coordinator that was replaced, and doesn't know yet, must neither assign nor dismiss.
+        coordinator.confirm().await?;
+    }
+    let answer = answer.inspect_err(|refusal| {
+        // librdkafka shows only the code.
+        if matches!(refusal.error, Error::InconsistentGroupProtocol | Error::GroupMaxSizeReached) {
+            let reason = &refusal.message;
+            call.gateway.report(&format!("refused a member of the group {name:?}: {reason}"));
+        }
+    })?;
     // A successor must know every partition that a member may have been given.
     let (beat, _) = &answer;
     if beat.assignment.is_some() || beat.epoch < JOIN_EPOCH {

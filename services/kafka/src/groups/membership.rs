@@ -178,13 +178,19 @@ pub(crate) async fn heartbeat(call: &Call, request: HeartbeatRequest) -> Heartbe
         instance: request.group_instance_id.as_deref(),
         generation: request.generation_id,
     };
-    let answer = coordinator(call, &request.group_id).await.and_then(|coordinator| {
-        coordinator.with(|registry, time| {
+    let answer = async {
+        let coordinator = coordinator(call, &request.group_id).await?;
+        let answer = coordinator.with(|registry, time| {
             let group = registry.find(&request.group_id, user(call))?;
             group.ok_or(Error::UnknownMemberId)?.heartbeat(who, time.running)
-        })
-    });
-    HeartbeatResponse::default().with_error_code(code(&answer))
+        });
+        if answer.is_err_and(|error| error != Error::RebalanceInProgress) {
+            // A coordinator that was replaced, and doesn't know yet, must not dismiss its successor's members.
+            coordinator.confirm().await?;
+        }
+        answer
+    };
+    HeartbeatResponse::default().with_error_code(code(&answer.await))
 }
 
 pub(crate) async fn leave_group(call: &Call, request: LeaveGroupRequest) -> LeaveGroupResponse {

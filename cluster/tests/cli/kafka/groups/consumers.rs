@@ -15,7 +15,7 @@ use kafka_protocol::{
 };
 
 use super::{
-    GROUP,
+    GROUP, LOG,
     client::{Member, SUBSCRIPTION, TOPIC},
 };
 use crate::{
@@ -154,6 +154,28 @@ fn a_partition_changes_hands_once_although_the_coordinator_dies_in_between() {
     assert_eq!(new.describe().err(), Some(GroupIdNotFound));
     let refused = second.connect().call(1, &Consumer::new(second.connect(), "x").request());
     assert!(refused.error_message.unwrap().contains("use the classic protocol"));
+}
+
+#[test]
+fn a_replaced_coordinator_neither_assigns_nor_dismisses() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &LONG_SESSIONS);
+    gateway.connect().create_topic(TOPIC, 1, &[]);
+    let mut known = Consumer::new(gateway.connect(), "known");
+    known.await_partitions(1);
+    let mut unknown = Consumer::new(gateway.connect(), "unknown");
+    unknown.member.generation = 1;
+    let mut classic = unknown.member.on(gateway.connect());
+    let writer_epoch = || cluster.json(&["log", "describe", LOG])["writer_epoch"].as_u64().unwrap();
+    let answers_after_a_fence = |request: &mut dyn FnMut()| {
+        // As another gateway would that briefly believes it owns the log.
+        let fenced = cluster.json(&["fence", LOG])["writer_epoch"].as_u64().unwrap();
+        request();
+        assert!(writer_epoch() > fenced, "it answered without taking the log back");
+    };
+    answers_after_a_fence(&mut || assert_eq!(known.heartbeat(), Ok(vec![0])));
+    answers_after_a_fence(&mut || assert_eq!(unknown.heartbeat(), Err(UnknownMemberId)));
+    answers_after_a_fence(&mut || assert_eq!(classic.heartbeat(4), Err(UnknownMemberId)));
 }
 
 #[test]

@@ -222,8 +222,7 @@ impl Group {
         }
         let message = "the group has members that use the classic protocol, and only an empty \
                        group changes its protocol; stop them first, or set group.protocol=classic";
-        // Unlike INCONSISTENT_GROUP_PROTOCOL, every client shows this code's message.
-        Err(Refusal::new(Error::InvalidRequest, message))
+        Err(Refusal::new(Error::InconsistentGroupProtocol, message))
     }
 
     /// Adopts what the heartbeat says about the member and its topics. A refusal changes nothing.

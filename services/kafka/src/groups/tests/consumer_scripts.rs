@@ -91,7 +91,7 @@ fn a_member_is_removed_when_it_is_silent_or_keeps_a_partition_for_too_long() {
     let mut script = Script::revoking();
     while script.now < REBALANCE {
         assert_eq!(script.send(&beat("x", 1)), Ok(given(1, &[0])));
-        assert_eq!(script.send(&beat("y", 2)), Ok(given(2, &[])));
+        assert_eq!(script.send(&beat("y", 2)), Ok(Beat { epoch: 2, assignment: None }));
         script.pass(SESSION / 2);
     }
     assert_eq!(script.send(&beat("x", 1)), Err(UnknownMemberId));
@@ -137,7 +137,7 @@ fn only_an_empty_group_changes_its_protocol() {
     };
     let mut script = Script::default();
     classic(&mut script).unwrap();
-    assert_eq!(script.send(&joining("x")), Err(InvalidRequest));
+    assert_eq!(script.send(&joining("x")), Err(InconsistentGroupProtocol));
     script.group.leave(&[("c", None)], script.now);
     assert_eq!(script.send(&joining("x")), Ok(given(2, &[0, 1])));
     assert_eq!(classic(&mut script), Err(InconsistentGroupProtocol));
