@@ -86,7 +86,7 @@ async fn session(args: &DevArgs, timeout: Duration, output: Output) -> Result<i3
     let serving = async {
         folder.create()?;
         tokio::select! {
-            started = servers.start(&args.allowed_origins, timeout) => started?,
+            started = servers.start(args, timeout) => started?,
             _ = signals.next() => return Err(Failure::interrupted()),
         }
         announce(args, &summary, output)?;

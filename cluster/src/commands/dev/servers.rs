@@ -4,7 +4,6 @@ use std::{env, io, path::PathBuf, process::Command, time::Duration};
 
 use futures::future::try_join_all;
 use quorate_client::Client;
-use quorate_gateway::Origin;
 use quorate_kit::exit::Failure;
 use quorate_local::{Builder, Membership, Process, config::Node, program, until};
 
@@ -15,6 +14,7 @@ use super::{
     readiness,
     summary::NO_PROFILE,
 };
+use crate::args::DevArgs;
 
 /// These settings save disk space and memory. None of them weakens a guarantee.
 pub const SETTINGS: &str = "
@@ -90,7 +90,7 @@ impl<'a> Servers<'a> {
     }
 
     /// Returns when all are ready. The gateway comes last, as it pauses for a second if the nodes are not ready.
-    pub async fn start(&mut self, origins: &[Origin], timeout: Duration) -> Result<(), Failure> {
+    pub async fn start(&mut self, args: &DevArgs, timeout: Duration) -> Result<(), Failure> {
         let nodes: Vec<Node> =
             (1..).zip(&self.addresses.nodes).map(|(id, at)| self.describe(id, at)).collect();
         self.start_nodes(&nodes)?;
@@ -102,7 +102,7 @@ impl<'a> Servers<'a> {
         })
         .await?;
 
-        self.gateway = Some(self.start_gateway(origins)?);
+        self.gateway = Some(self.start_gateway(args)?);
         self.wait(timeout, async || self.gateway.iter().try_for_each(check_gateway)).await
     }
 
@@ -133,7 +133,7 @@ impl<'a> Servers<'a> {
         Ok(())
     }
 
-    fn start_gateway(&self, origins: &[Origin]) -> Result<Server, Failure> {
+    fn start_gateway(&self, args: &DevArgs) -> Result<Server, Failure> {
         let addresses = self.addresses;
         let mut command = program::command(&self.programs.quorate);
         command.args(["gateway", "--profile", NO_PROFILE]);
@@ -143,7 +143,9 @@ impl<'a> Servers<'a> {
         command.arg("--advertise").arg(addresses.advertised(addresses.kafka));
         // The gateway answers to a name with dots only if it is that of an allowed origin.
         command.arg(format!("--allow-origin=http://{}", addresses.advertised(addresses.http)));
-        command.args(origins.iter().map(|origin| format!("--allow-origin={origin}")));
+        let origins = args.allowed_origins.iter();
+        command.args(origins.map(|origin| format!("--allow-origin={origin}")));
+        command.args(args.kafka_transactions.then_some("--kafka-transactions"));
         self.spawn("gateway".to_owned(), command)
     }
 
