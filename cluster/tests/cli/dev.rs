@@ -15,7 +15,10 @@ use quorate_local::program;
 use rustix::process::{Signal, kill_process_group};
 
 use self::sandbox::{QUORATE, Sandbox, entries};
-use crate::{cluster::text, kafka::harness::Connection};
+use crate::{
+    cluster::text,
+    kafka::{harness::Connection, transactions::client::Producer},
+};
 
 fn http_get(url: &str, path: &str) -> String {
     let host = url.trim_start_matches("http://");
@@ -52,6 +55,18 @@ fn everything_works_as_soon_as_the_addresses_are_printed() {
         assert!(disk_bytes(&summary.dir) < nodes * 64_000_000);
         assert_eq!(dev.stop(Signal::INT), Some(0));
     }
+}
+
+#[test]
+fn kafkas_transactions_can_be_turned_on() {
+    let sandbox = Sandbox::new();
+    let mut dev = sandbox.start(&["--kafka-transactions"]);
+    let mut producer = Producer::start(Connection::to(&dev.summary().kafka), "copier");
+    producer.connection.create_topic("orders", 1, &[]);
+    producer.write(&["orders"], "paid");
+    producer.commit().unwrap();
+    assert_eq!(dev.ok(&["read", "orders"]), "paid\n");
+    assert_eq!(dev.stop(Signal::INT), Some(0));
 }
 
 #[test]

@@ -11,4 +11,5 @@ mod sites;
 mod status_page;
 mod tools;
 mod topics;
+pub mod transactions;
 mod versions;
