@@ -6,18 +6,24 @@ HERE=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 source "$HERE/../../../cluster/lib.sh"
 PATH=$PATH:/usr/local/go/bin
 
-ALL=(kcat franz-go sarama confluent-kafka kafka-python aiokafka kafkajs java console streams flink connect verifiable
-  whole-topic)
+# The libraries' own tests. Some dial made-up hosts, so they run in a network namespace that has only loopback.
+OWN_SUITES=(franz-go-suite kafka-go-suite kafka-python-suite)
+ALL=(kcat franz-go sarama sarama-2.8 sarama-3.6 confluent-kafka kafka-python kafka-python-2.8 aiokafka kafkajs java
+  console streams flink connect verifiable verifiable-kip-848 whole-topic
+  exactly-once-streams exactly-once-flink exactly-once-connect migration)
 
 usage() {
   cat <<TEXT
 Usage: services/kafka/clients/check.sh [--against quorate|apache] [CLIENT...]
+       services/kafka/clients/check.sh [--against quorate|apache] --own-suites [SUITE...]
        services/kafka/clients/check.sh --lint
        services/kafka/clients/check.sh --decode FILE   (from packing/tests/mutations.rs)
 
 Without arguments, all clients run against both servers. They are installed into target/peers/kafka-clients.
 
 Clients: ${ALL[*]}
+
+The libraries' own test suites: ${OWN_SUITES[*]}
 
 Environment:
   QUORATE_BIN_DIR     the folder with quorate and quorate-node [target/release]
@@ -55,6 +61,22 @@ with_maven() {
 }
 build_go() { (cd "$HERE/go" && go vet ./adapter "./$1" && go build -o "$TOOLS/$1" "./$1"); }
 
+# build_go_suite NAME PACKAGE: compiles a library's own tests. They run in the package's folder, which has their files.
+build_go_suite() {
+  go -C "$HERE/go/suites" test -c -vet=off -o "$TOOLS/$1/tests" "$2"
+  ln -sfn "$(go -C "$HERE/go/suites" list -f '{{.Dir}}' "$2")" "$TOOLS/$1/source"
+}
+
+# Only kafka-python's source package has its tests. It lacks two of their files, which start a broker.
+with_kafka_python_tests() {
+  python3 -m pip install --quiet --requirement "$HERE/python/suite-requirements.txt" --target "$1/packages"
+  python3 -m pip download --quiet --no-deps --no-binary kafka-python --dest "$1" \
+    "$(grep '^kafka-python==' "$HERE/python/suite-requirements.txt")"
+  tar --extract --file "$1"/kafka_python-*.tar.gz --directory "$1" --strip-components 1 --wildcards '*/test'
+  touch "$1/test/__init__.py"
+  cp "$HERE/python/external_service.py" "$1/test/service.py"
+}
+
 # build_java PROFILE [CLASS]
 build_java() {
   once "$1" pom.xml with_maven
@@ -71,33 +93,49 @@ has_postgres() {
   export POSTGRES_BIN_DIR=${initdb%/*}
 }
 
+ISOLATED=(unshare --net)
+((EUID == 0)) || ISOLATED+=(--map-root-user)
+can_isolate() { apt_install ip:iproute2 unshare:util-linux && "${ISOLATED[@]}" ip link set lo up; }
+
 # Sets `lacking` to what the client needs and this machine can't install.
 find_lacking() {
   lacking=''
   case $1 in
-    franz-go | sarama) command -v go >/dev/null || lacking=Go ;;
-    confluent-kafka | kafka-python | aiokafka)
+    *-suite) can_isolate || lacking='a network namespace' ;;
+    whole-topic) ;;
+    *) apt_install kcat:kcat || lacking=kcat ;;
+  esac
+  case $1 in
+    kcat) ;;
+    franz-go* | sarama* | kafka-go-suite) command -v go >/dev/null || lacking=Go ;;
+    confluent-kafka | kafka-python* | aiokafka)
       python3 -m pip --version >/dev/null 2>&1 || apt_install pip3:python3-pip || lacking=pip ;;
     kafkajs) command -v npm >/dev/null || lacking=npm ;;
     whole-topic) { has_java && command -v go >/dev/null; } || lacking='a JDK, Maven and Go' ;;
-    kcat) apt_install kcat:kcat || lacking=kcat ;;
-    connect) { has_java && apt_install kcat:kcat && has_postgres; } || lacking='a JDK, Maven, kcat and PostgreSQL' ;;
-    *) { has_java && apt_install kcat:kcat; } || lacking='a JDK, Maven and kcat' ;;
+    *connect) { has_java && has_postgres; } || lacking='a JDK, Maven and PostgreSQL' ;;
+    migration) { has_java && apt_install openssl:openssl; } || lacking='a JDK, Maven and openssl' ;;
+    *) has_java || lacking='a JDK and Maven' ;;
   esac
 }
 
 install() {
   case $1 in
     franz-go) build_go franz ;;
-    sarama) build_go sarama ;;
-    confluent-kafka | kafka-python | aiokafka) once python python/requirements.txt with_pip ;;
+    sarama*) build_go sarama ;;
+    confluent-kafka | kafka-python | kafka-python-2.8 | aiokafka) once python python/requirements.txt with_pip ;;
     kafkajs) once node node/package-lock.json with_npm ;;
     java) build_java kafka Adapter ;;
     whole-topic) build_java kafka Adapter; go -C "$ROOT/client/conformance/go" build -o "$TOOLS" ./topicworker ;;
-    console | verifiable) build_java kafka ;;
-    streams) build_java kafka WordCount ;;
-    flink) build_java kafka Adapter; build_java flink UpperCase ;;
-    connect) build_java kafka; build_java plugins/debezium ;;
+    console | verifiable*) build_java kafka ;;
+    *streams) build_java kafka WordCount ;;
+    *flink) build_java kafka Adapter; build_java flink UpperCase ;;
+    *connect) build_java kafka; build_java plugins/debezium ;;
+    migration) build_java kafka Adapter; build_java mirror; "$ROOT/bench/kafka/kafka.sh" fetch ;;
+    franz-go-suite) build_go_suite "$1" github.com/twmb/franz-go/pkg/kgo ;;
+    kafka-go-suite) build_go_suite "$1" github.com/segmentio/kafka-go ;;
+    kafka-python-suite)
+      once python python/requirements.txt with_pip
+      once "$1" python/suite-requirements.txt with_kafka_python_tests ;;
   esac
 }
 
@@ -117,6 +155,12 @@ case ${1:-} in
   --decode) decode "${2:?a file}"; exit ;;
   --against) servers=("${2:?quorate or apache}"); shift 2 ;;
 esac
+runner=(python3 -u "$HERE/run.py")
+if [[ ${1:-} == --own-suites ]]; then
+  shift
+  ALL=("${OWN_SUITES[@]}")
+  runner=("${ISOLATED[@]}" "${runner[@]}" --own-suites)
+fi
 (($#)) || set -- "${ALL[@]}"
 
 if ! apt_install python3:python3 || ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))'; then
@@ -140,4 +184,4 @@ for server in "${servers[@]}"; do
   against+=(--against "$server")
 done
 ((${#clients[@]} && ${#against[@]})) || exit 0
-exec python3 -u "$HERE/run.py" "${against[@]}" "${clients[@]}"
+exec "${runner[@]}" "${against[@]}" "${clients[@]}"

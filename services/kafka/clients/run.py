@@ -10,23 +10,41 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
-from suite import connect, console, kcat, libraries, processors, verifiable, whole_topic
+from suite import (
+    connect,
+    console,
+    exactly_once,
+    kcat,
+    libraries,
+    migration,
+    own_suites,
+    processors,
+    verifiable,
+    whole_topic,
+)
 from suite.processes import Failure
 from suite.servers import Apache, LaunchError, Quorate, Server
 from suite.trial import Trial
 
-SERVERS = {server.name: server for server in (Apache, Quorate)}
+SERVERS: dict[str, type[Server]] = {"apache": Apache, "quorate": Quorate}
 CHECKS: dict[str, Callable[[Trial], None]] = {
     "kcat": kcat.check,
-    **dict.fromkeys(libraries.ADAPTERS, libraries.check),
+    **dict.fromkeys([*libraries.ADAPTERS, *libraries.FIXED_VERSIONS], libraries.check),
     "console": console.check,
     "streams": processors.check_streams,
     "flink": processors.check_flink,
     "connect": connect.check,
-    "verifiable": verifiable.check,
+    "verifiable": partial(verifiable.check, protocol="classic"),
+    "verifiable-kip-848": partial(verifiable.check, protocol="consumer"),
     "whole-topic": whole_topic.check,
+    "exactly-once-streams": partial(exactly_once.check, job=exactly_once.Streams),
+    "exactly-once-flink": partial(exactly_once.check, job=exactly_once.Flink),
+    "exactly-once-connect": partial(exactly_once.check, job=exactly_once.Connect),
+    "migration": migration.check,
+    **dict.fromkeys(own_suites.SUITES, own_suites.check),
 }
 
 
@@ -45,8 +63,15 @@ def failures_of(name: str, server: Server) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", action="append", required=True, choices=SERVERS)
+    parser.add_argument("--own-suites", action="store_true", help="the libraries' own tests, in a network namespace")
     parser.add_argument("clients", nargs="+", choices=CHECKS)
     arguments = parser.parse_args()
+    if any((client in own_suites.SUITES) != arguments.own_suites for client in arguments.clients):
+        parser.error("the libraries' own suites need --own-suites, and the other clients can't run with it")
+    servers = SERVERS
+    if arguments.own_suites:
+        own_suites.require_isolation()
+        servers = own_suites.SERVERS
     # Unwinds, so that the servers are stopped.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     work = Path(tempfile.mkdtemp(prefix="quorate-kafka-"))
@@ -54,7 +79,7 @@ def main() -> int:
     for name in arguments.against:
         (work / name).mkdir()
         with ExitStack() as cleanup:
-            server = SERVERS[name](work / name, cleanup)
+            server = servers[name](work / name, cleanup)
             for client in arguments.clients:
                 failed += failures_of(client, server)
     if failed:

@@ -8,6 +8,7 @@ import java.util.*;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
@@ -75,11 +76,19 @@ public class Adapter {
         }
     }
 
-    static Object consume(Map<String, Object> settings, String topic, JsonNode request) {
+    static KafkaConsumer<String, String> subscribe(Map<String, Object> common, String topic, JsonNode request) {
+        var settings = new HashMap<>(common);
         settings.put("group.id", request.get("group").asText());
         settings.put("auto.offset.reset", "earliest");
-        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of(topic));
+        settings.put("enable.auto.commit", false);
+        if (request.has("protocol")) settings.put("group.protocol", request.get("protocol").asText());
+        var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+        consumer.subscribe(List.of(topic));
+        return consumer;
+    }
+
+    static Object consume(Map<String, Object> settings, String topic, JsonNode request) {
+        try (var consumer = subscribe(settings, topic, request)) {
             var records = new ArrayList<Consumed>();
             while (records.size() < request.get("count").asInt()) {
                 for (var got : consumer.poll(Duration.ofSeconds(1))) {
@@ -93,13 +102,37 @@ public class Adapter {
         }
     }
 
-    static Object transact(Map<String, Object> settings, String topic, JsonNode request) {
+    static KafkaProducer<String, String> transactionalProducer(Map<String, Object> common, JsonNode request) {
+        var settings = new HashMap<>(common);
         settings.put("transactional.id", request.get("group").asText());
-        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+        return new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+    }
+
+    static Object transact(Map<String, Object> settings, String topic, JsonNode request) {
+        var end = request.get("end").asText();
+        try (var producer = transactionalProducer(settings, request); var consumer = subscribe(settings, topic, request)) {
             producer.initTransactions();
+            var values = new ArrayList<String>();
+            var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
+            while (values.size() < request.get("count").asInt()) {
+                var records = consumer.poll(Duration.ofSeconds(1));
+                records.forEach(got -> values.add(got.value()));
+                offsets.putAll(records.nextOffsets());
+            }
             producer.beginTransaction();
-            producer.send(new ProducerRecord<>(topic, "in a transaction"));
-            producer.commitTransaction();
+            for (var value : values) producer.send(new ProducerRecord<>(request.get("target").asText(), end, value));
+            producer.flush();
+            producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
+            if (end.equals("fence")) {
+                try (var successor = transactionalProducer(settings, request)) {
+                    successor.initTransactions();
+                }
+            }
+            if (end.equals("abort")) {
+                producer.abortTransaction();
+            } else {
+                producer.commitTransaction();
+            }
             return null;
         }
     }

@@ -60,11 +60,30 @@ function consume(kafka, { topic, group, count }) {
   });
 }
 
-function transact(kafka, { topic, group }) {
+// The first `count` values of a topic. Nothing is committed.
+function peek(kafka, { topic, group, count }) {
+  return using(kafka.consumer({ groupId: group, maxWaitTimeInMs: 100 }), async (consumer) => {
+    await consumer.subscribe({ topic, fromBeginning: true });
+    const values = [];
+    return new Promise((resolve, reject) => {
+      const eachMessage = async ({ message }) => {
+        if (values.push(message.value) === count) resolve(values);
+      };
+      consumer.run({ autoCommit: false, eachMessage }).catch(reject);
+    });
+  });
+}
+
+function transact(kafka, request) {
+  const { topic, group, count, target, end } = request;
   return using(kafka.producer({ transactionalId: group }), async (producer) => {
     const transaction = await producer.transaction();
-    await transaction.send({ topic, messages: [{ value: "in a transaction" }] });
-    await transaction.commit();
+    const values = await peek(kafka, request);
+    await transaction.send({ topic: target, messages: values.map((value) => ({ key: end, value })) });
+    const topics = [{ topic, partitions: [{ partition: 0, offset: `${count}` }] }];
+    await transaction.sendOffsets({ consumerGroupId: group, topics });
+    if (end === "fence") await using(kafka.producer({ transactionalId: group }), (successor) => successor.transaction());
+    await (end === "abort" ? transaction.abort() : transaction.commit());
   });
 }
 
@@ -92,7 +111,7 @@ const administration = {
   },
   groups: async (admin) => (await admin.listGroups()).groups.map(({ groupId }) => groupId),
   async committed(admin, { group }) {
-    const [{ partitions }] = await admin.fetchOffsets({ groupId: group });
+    const partitions = (await admin.fetchOffsets({ groupId: group })).flatMap((topic) => topic.partitions);
     return Object.fromEntries(partitions.map(({ partition, offset }) => [partition, Number(offset)]));
   },
 };

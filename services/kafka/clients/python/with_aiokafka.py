@@ -12,7 +12,7 @@ from adapter import Json, incoming, outgoing, serve
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
-from aiokafka.errors import for_code
+from aiokafka.errors import InvalidProducerEpoch, ProducerFenced, for_code
 
 
 def settings(request: Json) -> Json:
@@ -46,10 +46,26 @@ async def offset_at(request: Json) -> object:
         return (await consumer.offsets_for_times({partition: request["timestamp"]}))[partition].offset
 
 
-async def transact(request: Json) -> object:
-    producer = AIOKafkaProducer(**settings(request), transactional_id=request["group"])
-    async with producer, producer.transaction():
-        return (await producer.send_and_wait(request["topic"], b"in a transaction")).offset
+async def transact(request: Json) -> None:
+    transactional = settings(request) | {"transactional_id": request["group"]}
+    group = {"group_id": request["group"], "auto_offset_reset": "earliest", "enable_auto_commit": False}
+    async with (
+        AIOKafkaProducer(**transactional) as producer,
+        AIOKafkaConsumer(request["topic"], **settings(request), **group) as consumer,
+    ):
+        messages = [await consumer.getone() for _ in range(request["count"])]
+        await producer.begin_transaction()
+        for message in messages:
+            await producer.send_and_wait(request["target"], key=request["end"].encode(), value=message.value)
+        offsets = {TopicPartition(message.topic, message.partition): message.offset + 1 for message in messages}
+        await producer.send_offsets_to_transaction(offsets, request["group"])
+        if request["end"] == "fence":
+            async with AIOKafkaProducer(**transactional):
+                pass
+        if request["end"] == "abort":
+            await producer.abort_transaction()
+        else:
+            await producer.commit_transaction()
 
 
 def raise_errors(results: Iterable[Any]) -> None:
@@ -91,4 +107,9 @@ def perform(request: Json) -> object:
     return asyncio.run(steps.get(request["do"], administer)(request))
 
 
-serve(perform, lambda error: getattr(error, "errno", None))
+def code_of(error: Exception) -> int | None:
+    # The library replaces this error of the broker with one that has no code.
+    return getattr(InvalidProducerEpoch if isinstance(error, ProducerFenced) else error, "errno", None)
+
+
+serve(perform, code_of)

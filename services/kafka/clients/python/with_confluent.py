@@ -37,11 +37,18 @@ def produce(request: Json) -> list[int]:
     return [offset for _, offset in reports]
 
 
+def subscribe(request: Json) -> Any:
+    group = {"group.id": request["group"], "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    if "protocol" in request:
+        group["group.protocol"] = request["protocol"]
+    consumer = Consumer(settings(request) | group)
+    consumer.subscribe([request["topic"]])
+    return consumer
+
+
 def consume(request: Json) -> list[Json]:
-    group = {"group.id": request["group"], "auto.offset.reset": "earliest"}
     records = []
-    with closing(Consumer(settings(request) | group)) as consumer:
-        consumer.subscribe([request["topic"]])
+    with closing(subscribe(request)) as consumer:
         for m in consumer.consume(request["count"]):
             if m.error():
                 raise KafkaException(m.error())
@@ -53,11 +60,25 @@ def consume(request: Json) -> list[Json]:
 
 
 def transact(request: Json) -> None:
-    producer = Producer(settings(request) | {"transactional.id": request["group"]})
+    transactional = settings(request) | {"transactional.id": request["group"]}
+    producer = Producer(transactional)
     producer.init_transactions()
-    producer.begin_transaction()
-    producer.produce(request["topic"], b"in a transaction")
-    producer.commit_transaction()
+    with closing(subscribe(request)) as consumer:
+        messages = consumer.consume(request["count"])
+        producer.begin_transaction()
+        for message in messages:
+            if message.error():
+                raise KafkaException(message.error())
+            producer.produce(request["target"], key=request["end"], value=message.value())
+        producer.flush()
+        offsets = consumer.position(consumer.assignment())
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+        if request["end"] == "fence":
+            Producer(transactional).init_transactions()
+        if request["end"] == "abort":
+            producer.abort_transaction()
+        else:
+            producer.commit_transaction()
 
 
 def only(futures: dict[object, Any]) -> Any:

@@ -6,12 +6,14 @@ from contextlib import closing
 from itertools import islice
 
 from adapter import Json, incoming, outgoing, serve
-from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import ConfigResource
 
 
 def settings(request: Json) -> Json:
     common = {"bootstrap_servers": request["address"].split(",")}
+    if version := request.get("version"):
+        common["api_version"] = tuple(map(int, version.split(".")[:2]))
     if login := request.get("login"):
         common |= {"security_protocol": "SASL_SSL", "ssl_cafile": login["ca"], "sasl_mechanism": "PLAIN"}
         common |= {"sasl_plain_username": login["user"], "sasl_plain_password": login["password"]}
@@ -43,11 +45,27 @@ def offset_at(request: Json) -> object:
 
 
 def transact(request: Json) -> None:
-    with closing(KafkaProducer(**settings(request), transactional_id=request["group"])) as producer:
+    transactional = settings(request) | {"transactional_id": request["group"]}
+    group = {"group_id": request["group"], "auto_offset_reset": "earliest", "enable_auto_commit": False}
+    with (
+        closing(KafkaProducer(**transactional)) as producer,
+        closing(KafkaConsumer(request["topic"], **settings(request), **group)) as consumer,
+    ):
         producer.init_transactions()
+        messages = list(islice(consumer, request["count"]))
         producer.begin_transaction()
-        producer.send(request["topic"], b"in a transaction")
-        producer.commit_transaction()
+        for message in messages:
+            producer.send(request["target"], key=request["end"].encode(), value=message.value)
+        producer.flush()
+        offsets = {TopicPartition(m.topic, m.partition): OffsetAndMetadata(m.offset + 1, "", -1) for m in messages}
+        producer.send_offsets_to_transaction(offsets, consumer.group_metadata())
+        if request["end"] == "fence":
+            with closing(KafkaProducer(**transactional)) as successor:
+                successor.init_transactions()
+        if request["end"] == "abort":
+            producer.abort_transaction()
+        else:
+            producer.commit_transaction()
 
 
 def administer(request: Json) -> object:

@@ -48,10 +48,12 @@ def rest(path: str, body: object = None) -> Any:
         return None
 
 
-def start_worker(trial: Trial) -> Process:
+def start_worker(trial: Trial, more: dict[str, object]) -> Process:
+    client = trial.server.java_settings()
     settings = {
-        "bootstrap.servers": trial.server.address,
-        "group.id": "connect",
+        **client,
+        **{f"{role}.{name}": value for role in ("producer", "consumer", "admin") for name, value in client.items()},
+        "group.id": trial.name,
         "listeners": f"http://{address(REST)}",
         "plugin.path": TOOLS / "plugins",
         "plugin.discovery": "service_load",
@@ -63,11 +65,22 @@ def start_worker(trial: Trial) -> Process:
         settings[f"{part}.converter"] = "org.apache.kafka.connect.json.JsonConverter"
         settings[f"{part}.converter.schemas.enable"] = "false"
     for store in "config", "offset", "status":
-        settings[f"{store}.storage.topic"] = f"connect-{store}"
+        settings[f"{store}.storage.topic"] = f"{trial.name}-{store}"
         settings[f"{store}.storage.replication.factor"] = 1
-    file = trial.folder / "worker.properties"
-    file.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+    file = trial.properties("worker", settings | more)
     return Process(trial.folder / "worker.log", *java("org.apache.kafka.connect.cli.ConnectDistributed", file))
+
+
+def connector(trial: Trial) -> dict[str, object]:
+    return {
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "database.hostname": "127.0.0.1",
+        "database.port": PORT + DATABASE,
+        "database.user": "postgres",
+        "database.dbname": "postgres",
+        "plugin.name": "pgoutput",
+        "topic.prefix": trial.name,
+    }
 
 
 def check(trial: Trial) -> None:
@@ -82,18 +95,9 @@ def check(trial: Trial) -> None:
         trial.expect(what, seen[start:], expected)
 
     seen: list[str] = []
-    connector = {
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-        "database.hostname": "127.0.0.1",
-        "database.port": PORT + DATABASE,
-        "database.user": "postgres",
-        "database.dbname": "postgres",
-        "plugin.name": "pgoutput",
-        "topic.prefix": "connect",
-    }
-    with postgres(trial.folder / "postgres.log"), start_worker(trial) as worker:
+    with postgres(trial.folder / "postgres.log"), start_worker(trial, {}) as worker:
         run(*PSQL, "create table users (id int primary key, name text); insert into users values (1, 'a'), (2, 'b')")
-        worker.until("the connector", lambda: rest("/connectors/users/config", connector))
+        worker.until("the connector", lambda: rest("/connectors/users/config", connector(trial)))
         expect("the snapshot", ["r 1", "r 2"])
         run(*PSQL, "insert into users values (3, 'c'); update users set name = 'z' where id = 1")
         run(*PSQL, "delete from users where id = 2")

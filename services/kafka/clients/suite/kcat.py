@@ -26,10 +26,10 @@ def check(trial: Trial) -> None:
     wait_for_brokers(trial)
     values: list[str] = []
     for codec in CODECS:
-        trial.server.batches.clear()
+        trial.server.traffic.batches.clear()
         values.append(codec * 200)
         trial.kcat("-P", "-t", "kcat", "-z", codec, stdin=values[-1])
-        trial.expect("on the wire", trial.server.batches, {codec})
+        trial.expect("on the wire", trial.server.traffic.batches, {codec})
     trial.expect("consumed", trial.records("kcat", "%s"), values)
 
     listing = json.loads(trial.kcat("-L", "-J", "-t", "kcat")[0])

@@ -11,7 +11,7 @@ from typing import Any
 
 from .processes import TIMEOUT_S, Failure, until
 from .servers import Quorate
-from .tap import CODECS
+from .tap import CODECS, CONSUMER_GROUP_HEARTBEAT, JOIN_GROUP
 from .trial import HERE, TOOLS, Trial, java
 
 ADAPTERS: dict[str, list[str | Path]] = {
@@ -24,6 +24,15 @@ ADAPTERS: dict[str, list[str | Path]] = {
     "java": java("Adapter"),
 }
 
+FIXED_VERSIONS = {
+    "sarama-2.8": ("sarama", "2.8.0"),
+    "sarama-3.6": ("sarama", "3.6.0"),
+    "kafka-python-2.8": ("kafka-python", "2.8.0"),
+}
+"""Libraries that are told the broker's version, and send its requests without asking what is offered."""
+WITH_KIP_848 = ("franz-go", "confluent-kafka", "java")
+
+INVALID_PRODUCER_EPOCH, PRODUCER_FENCED = 47, 90
 MESSAGE_TOO_LARGE, TOPIC_ALREADY_EXISTS, TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 10, 36, 53
 TIME_MS = 1_700_000_000_000
 
@@ -32,6 +41,8 @@ class Adapter:
     def __init__(self, trial: Trial, name: str) -> None:
         self._log = trial.folder / "adapter.log"
         self._defaults = {"address": trial.server.address, "topic": trial.name, "group": trial.name}
+        if name in FIXED_VERSIONS:
+            name, self._defaults["version"] = FIXED_VERSIONS[name]
         with self._log.open("wb") as log:
             self._child = subprocess.Popen(
                 ADAPTERS[name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
@@ -71,7 +82,12 @@ def check(trial: Trial) -> None:
         partitions = produce(trial, library)
         consume(trial, library, partitions)
         log_in(trial, library)
-        transact(trial, library)
+        transact(trial, library, "classic")
+        if trial.name in WITH_KIP_848:
+            change_protocol(trial, library)
+            transact(trial, library, "consumer")
+        if isinstance(trial.server, Quorate):
+            refuse_transaction(trial, library)
         administer(trial, library)
 
 
@@ -88,9 +104,9 @@ def produce(trial: Trial, library: Adapter) -> list[list[dict[str, object]]]:
     for codec in CODECS[:2] if trial.name == "kafkajs" else CODECS:
         offsets = list(range(len(first), len(first) + 10))
         records = [record(f"{codec}-{offset}", codec * 200, 1000 * offset) for offset in offsets]
-        trial.server.batches.clear()
+        trial.server.traffic.batches.clear()
         trial.expect(f"offsets, {codec}", library.call("produce", partition=0, codec=codec, records=records), offsets)
-        trial.expect("on the wire", trial.server.batches, {f"{codec}, idempotent"})
+        trial.expect("on the wire", trial.server.traffic.batches, {f"{codec}, idempotent"})
         first += records
     second = [
         record(None, "no key"),
@@ -125,14 +141,59 @@ def log_in(trial: Trial, library: Adapter) -> None:
     trial.expect("SASL over TLS", [r["value"] for r in library.call("consume", count=1, **secure)], ["over TLS"])
 
 
-def transact(trial: Trial, library: Adapter) -> None:
-    answer = library.answer("transact")
-    if not isinstance(trial.server, Quorate):
-        trial.expect("a transaction's error", answer.get("error"), None)
-    elif trial.name == "kafkajs":  # It hides the code.
-        trial.expect("a transaction's error", answer.get("error"), "Failed to find group coordinator")
+def change_protocol(trial: Trial, library: Adapter) -> None:
+    """The empty group continues at its offsets with the protocol of KIP-848, and then with the classic one again."""
+    for protocol, request in ("consumer", CONSUMER_GROUP_HEARTBEAT), ("classic", JOIN_GROUP):
+        library.call("produce", partition=1, records=[record("protocol", protocol)])
+        trial.server.traffic.requests.clear()
+        consumed = library.call("consume", count=1, protocol=protocol)
+        trial.expect(f"resumed with group.protocol={protocol}", [r["value"] for r in consumed], [protocol])
+        sent = trial.server.traffic.requests & {CONSUMER_GROUP_HEARTBEAT, JOIN_GROUP}
+        trial.expect("the key of the request that joined", sent, {request})
+
+
+def transact(trial: Trial, library: Adapter, protocol: str) -> None:
+    """Three transactions copy the same records, and commit their offset. Only the last one may take effect."""
+    name = f"{trial.name}-{protocol}"
+    target = f"{name}-copy"
+    values = ["a", "b", "c"]
+    for topic in name, target:
+        library.call("create", topic=topic, partitions=1, settings={})
+    library.call("produce", topic=name, partition=0, records=[record(None, value) for value in values])
+    copy = {"topic": name, "group": name, "target": target, "count": len(values), "protocol": protocol}
+
+    library.call("transact", end="abort", **copy)
+    fenced = library.answer("transact", end="fence", **copy)
+    trial.expect(f"the fenced producer's commit ({protocol})", "fenced" if is_fenced(fenced) else fenced, "fenced")
+    trial.expect("offsets before a commit", library.call("committed", topic=name, group=name), {})
+    library.call("transact", end="commit", **copy)
+    # Kafka answers a commit before it is visible.
+    committed = until("the offsets", lambda: library.call("committed", topic=name, group=name))
+    trial.expect("offsets after it", committed, {"0": len(values)})
+    copies = until("the records", lambda: trial.records(target, "%k %s"))
+    trial.expect("committed records", copies, [f"commit {value}" for value in values])
+    if isinstance(trial.server, Quorate):
+        everything = trial.records(target, "%o %k", "-Xisolation.level=read_uncommitted")
+        trial.expect("all records, with their offsets", everything, ["0 commit", "1 commit", "2 commit"])
+
+
+def is_fenced(answer: dict[str, Any]) -> bool:
+    # librdkafka has a code of its own for both errors.
+    librdkafka_fenced = -144
+    return answer.get("code") in (INVALID_PRODUCER_EPOCH, PRODUCER_FENCED, librdkafka_fenced)
+
+
+def refuse_transaction(trial: Trial, library: Adapter) -> None:
+    """The secured gateway runs without --kafka-transactions."""
+    name = f"secure.{trial.name}"
+    secure = {"address": trial.server.secure_address, "login": trial.server.login, "topic": name, "target": name}
+    answer = library.answer("transact", group=f"{name}-refused", count=1, end="commit", **secure)
+    if trial.name == "kafkajs":  # It hides the code.
+        trial.expect("a refused transaction", answer.get("error"), "Failed to find group coordinator")
     else:
-        trial.expect("a transaction's error", answer.get("code", answer), TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+        trial.expect("a refused transaction", answer.get("code", answer), TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    if trial.name == "confluent-kafka":  # The others don't show the gateway's message.
+        trial.expect("it names the option", "--kafka-transactions" in answer.get("error", ""), True)
 
 
 def administer(trial: Trial, library: Adapter) -> None:

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from .ports import reserve
 from .processes import attempt, run, until
-from .tap import Tap
+from .tap import Tap, Traffic
 
 sys.path.append(str(Path(__file__).resolve().parents[4] / "local"))
 from launcher import Launched, Launcher, LaunchError
 
-__all__ = ["PORT", "ROOT", "Apache", "FourGroups", "LaunchError", "Launched", "Quorate", "Server", "address"]
+__all__ = ["LaunchError", "Launched", "Launcher"]
 
 ROOT = Path(__file__).resolve().parents[4]
 PORT = reserve(104)
@@ -27,20 +27,53 @@ def address(offset: int) -> str:
 class Server:
     name: str
     address: str
-    """Plaintext, without authentication."""
+    """Plaintext."""
     secure_address: str
     """TLS, with SASL/PLAIN."""
     login: dict[str, str]
     """`ca`, `user` and `password` for `secure_address`. The user may use the topics `secure.*`."""
+    sasl: dict[str, str] | None = None
+    """`user` and `password`, if `address` needs SASL/PLAIN."""
 
     def __init__(self, folder: Path, cleanup: ExitStack) -> None:
         self.folder, self._cleanup = folder, cleanup
-        self.batches: set[str] = set()
-        """The kinds of batches that were produced to `address`."""
+        self.traffic = Traffic()
+        """What clients have sent to `address`."""
+
+    def java_settings(self) -> dict[str, object]:
+        """What Java's clients need for `address`."""
+        settings: dict[str, object] = {"bootstrap.servers": self.address}
+        if self.sasl:
+            module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+            login = f'{module} required username="{self.sasl["user"]}" password="{self.sasl["password"]}";'
+            settings |= {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": login}
+        return settings
+
+    def kcat_options(self) -> list[str]:
+        """What kcat needs for `address`."""
+        options = ["-b", self.address]
+        if self.sasl:
+            options += ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN"]
+            options += [f"-Xsasl.username={self.sasl['user']}", f"-Xsasl.password={self.sasl['password']}"]
+        return options
 
     def _tap(self, offset: int, target: int) -> str:
-        self._cleanup.callback(Tap(PORT + offset, PORT + target, self.batches).close)
+        self._cleanup.callback(Tap(PORT + offset, PORT + target, self.traffic).close)
         return address(offset)
+
+
+def start_apache(folder: Path, port: int, settings: str, cleanup: ExitStack) -> None:
+    """Starts one broker. `settings` are lines for its properties."""
+    quick = """
+group.initial.rebalance.delay.ms=0
+offsets.topic.num.partitions=1
+transaction.state.log.num.partitions=1
+"""
+    script = ROOT / "bench/kafka/kafka.sh"
+    env = {**os.environ, "KAFKA_BROKERS": "1", "KAFKA_HEAP": "400M", "KAFKA_EXTRA": quick + settings}
+    env["JAVA_TOOL_OPTIONS"] = "-XX:TieredStopAtLevel=1"
+    cleanup.callback(run, script, "down", folder / "broker")
+    run(script, "up", folder / "broker", str(port), env=env)
 
 
 class Apache(Server):
@@ -66,18 +99,15 @@ listener.name.secure.plain.sasl.jaas.config={users}
 ssl.keystore.type=PEM
 ssl.keystore.location={store}
 log.retention.ms=-1
-group.initial.rebalance.delay.ms=0
-offsets.topic.num.partitions=1
-transaction.state.log.num.partitions=1
 """
-        script = ROOT / "bench/kafka/kafka.sh"
-        env = {**os.environ, "KAFKA_BROKERS": "1", "KAFKA_HEAP": "400M", "KAFKA_EXTRA": settings}
-        cleanup.callback(run, script, "down", folder / "broker")
-        run(script, "up", folder / "broker", str(PORT + 40), env=env)
+        start_apache(folder, PORT + 40, settings, cleanup)
 
 
 class Quorate(Server):
-    """Three nodes with two gateways. TLS has a cluster of its own, since clients use all gateways of a cluster."""
+    """Three nodes with two gateways, which offer transactions.
+
+    TLS has a cluster of its own, since clients use all gateways of a cluster. Its gateway offers no transactions.
+    """
 
     name = "quorate"
 
@@ -95,7 +125,8 @@ class Quorate(Server):
         self.wait_for_nodes()
         taps = [self._tap(30 + number, 20 + number) for number in range(2)]
         self.address = ",".join(taps)
-        self.gateways = [self._start_gateway(20 + n, *self._endpoints, "--advertise", taps[n]) for n in range(2)]
+        options = (*self._endpoints, "--kafka-transactions")
+        self.gateways = [self._start_gateway(20 + n, *options, "--advertise", taps[n]) for n in range(2)]
 
     def _start_secured(self) -> None:
         """The commands of docs/kafka.md."""

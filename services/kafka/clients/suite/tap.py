@@ -1,16 +1,25 @@
-"""A relay that notes how produced batches look on the wire. Some clients silently send them uncompressed."""
+"""A relay between clients and a broker.
+
+It notes what clients really send, because some silently fall back to uncompressed batches or to the classic group
+protocol. It can also interrupt the commit of a transaction.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import queue
 import socket
 import struct
 import threading
 from collections.abc import Callable
+from dataclasses import dataclass, field
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
-_PRODUCE = b"\0\0"
+PRODUCE, JOIN_GROUP, END_TXN, CONSUMER_GROUP_HEARTBEAT = 0, 11, 26, 68
+
+# A request's key and version.
+_HEADER = struct.Struct(">hh")
 # A record batch's length, magic byte, attributes and producer id.
 _BATCH = struct.Struct(">8xi4xb4xh20xq")
 
@@ -25,12 +34,31 @@ def last_batch(request: bytes) -> str | None:
     return None
 
 
-class Tap:
-    """Forwards from `port` to `target`, and adds the description of each batch to `seen`."""
+def is_commit(request: bytes) -> bool:
+    key, version = _HEADER.unpack_from(request)
+    # The last field of EndTxn says whether to commit. From version 3, an empty list of tagged fields follows it.
+    return key == END_TXN and request[-2 if version >= 3 else -1] == 1
 
-    def __init__(self, port: int, target: int, seen: set[str]) -> None:
+
+@dataclass
+class Traffic:
+    """What the taps of one server share."""
+
+    batches: set[str] = field(default_factory=set)
+    """The kinds of batches that were produced."""
+    requests: set[int] = field(default_factory=set)
+    """The keys of the requests that were sent."""
+    interruptions: queue.SimpleQueue[Callable[[int], None]] = field(default_factory=queue.SimpleQueue)
+    """Each is called once, with a broker's port, as soon as a commit was sent there. The client gets no answer."""
+
+
+class Tap:
+    """Forwards from `port` to `target`."""
+
+    def __init__(self, port: int, target: int, traffic: Traffic) -> None:
         self._listener = socket.create_server(("127.0.0.1", port))
-        self._target, self._seen = target, seen
+        self._target = target
+        self._traffic = traffic
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self) -> None:
@@ -48,23 +76,56 @@ class Tap:
             contextlib.suppress(ConnectionError),
             socket.create_connection(("127.0.0.1", self._target)) as broker,
         ):
-            answers = threading.Thread(target=_forward, args=(broker, client, lambda _: None), daemon=True)
+            interrupted = threading.Event()
+
+            def send_answer(answer: bytes) -> None:
+                if not interrupted.is_set():
+                    _send(client, answer)
+
+            def send_request(request: bytes) -> None:
+                self._note(request)
+                interruption = self._take_interruption() if is_commit(request) else None
+                if interruption is None:
+                    _send(broker, request)
+                    return
+                interrupted.set()
+                try:
+                    _send(broker, request)
+                finally:
+                    interruption(self._target)
+                raise ConnectionAbortedError
+
+            answers = threading.Thread(target=_forward, args=(broker, client, send_answer), daemon=True)
             answers.start()
-            _forward(client, broker, self._note)
+            _forward(client, broker, send_request)
             answers.join()
 
     def _note(self, request: bytes) -> None:
-        if request.startswith(_PRODUCE) and (batch := last_batch(request)):
-            self._seen.add(batch)
+        key, _ = _HEADER.unpack_from(request)
+        self._traffic.requests.add(key)
+        if key == PRODUCE and (batch := last_batch(request)):
+            self._traffic.batches.add(batch)
+
+    def _take_interruption(self) -> Callable[[int], None] | None:
+        try:
+            return self._traffic.interruptions.get_nowait()
+        except queue.Empty:
+            return None
 
 
-def _forward(source: socket.socket, sink: socket.socket, note: Callable[[bytes], None]) -> None:
-    """Copies frames until one side fails or closes, and passes that on to the other side."""
+def _send(sink: socket.socket, frame: bytes) -> None:
+    sink.sendall(len(frame).to_bytes(4, "big") + frame)
+
+
+def _forward(source: socket.socket, sink: socket.socket, send: Callable[[bytes], None]) -> None:
+    """Passes frames to `send` until one side fails or closes, and then closes the other side."""
     with contextlib.suppress(OSError), source.makefile("rb") as frames:
         sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while size := frames.read(4):
-            frame = frames.read(int.from_bytes(size, "big"))
-            note(frame)
-            sink.sendall(size + frame)
+            length = int.from_bytes(size, "big")
+            frame = frames.read(length)
+            if len(frame) < length:
+                break
+            send(frame)
     with contextlib.suppress(OSError):
         sink.shutdown(socket.SHUT_RDWR)

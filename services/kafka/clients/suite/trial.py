@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -42,12 +43,12 @@ class Trial:
         print(f"  ✗ {what}")
 
     def kcat(self, *arguments: str, stdin: str = "") -> list[str]:
-        return run("kcat", "-b", self.server.address, "-q", *arguments, stdin=stdin).splitlines()
+        return run("kcat", *self.server.kcat_options(), "-q", *arguments, stdin=stdin).splitlines()
 
-    def records(self, topic: str, form: str) -> list[str]:
+    def records(self, topic: str, form: str, *more: str) -> list[str]:
         """All records of a topic in kcat's format `form`, or none if the topic doesn't exist yet."""
         options = ("-C", "-t", topic, "-e", "-q", "-Z", "-f", form + "\n", "-X", "fetch.wait.max.ms=10")
-        return attempt("kcat", "-b", self.server.address, *options).stdout.splitlines()
+        return attempt("kcat", *self.server.kcat_options(), *options, *more).stdout.splitlines()
 
     def tool(self, name: str, *arguments: str, stdin: str = "") -> list[str]:
         """Runs one of Kafka's console tools, and returns its lines without their padding."""
@@ -57,4 +58,11 @@ class Trial:
         return [" ".join(line.split()) for line in output.splitlines() if line.strip()]
 
     def create_topic(self, topic: str, partitions: int) -> None:
-        self.tool("TopicCommand", "--create", "--topic", topic, "--partitions", str(partitions))
+        client = ("--command-config", str(self.properties("admin", self.server.java_settings())))
+        self.tool("TopicCommand", *client, "--create", "--topic", topic, "--partitions", str(partitions))
+
+    def properties(self, name: str, settings: Mapping[str, object]) -> Path:
+        """Writes settings for a Java program, and returns the file."""
+        file = self.folder / f"{name}.properties"
+        file.write_text("".join(f"{setting}={value}\n" for setting, value in settings.items()))
+        return file

@@ -28,16 +28,16 @@ def records(process: Process, name: str) -> set[tuple[int, int, int]]:
     return {(event["partition"], event["offset"], int(event["value"])) for event in events(process, name)}
 
 
-def check(trial: Trial) -> None:
+def check(trial: Trial, protocol: str) -> None:
     def start(name: str, tool: str, *options: str) -> Process:
-        where = ("--bootstrap-server", trial.server.address, "--topic", "verifiable")
+        where = ("--bootstrap-server", trial.server.address, "--topic", trial.name)
         return Process(trial.folder / f"{name}.log", *java(f"org.apache.kafka.tools.{tool}", *where, *options))
 
-    trial.create_topic("verifiable", 4)
+    trial.create_topic(trial.name, 4)
     settings = trial.folder / "producer.properties"
     # The tool turns retries off. Small batches spread the records over the partitions.
     settings.write_text("enable.idempotence=true\nretries=2147483647\nbatch.size=200\n")
-    group = ("--group-id", "verifiable", "--verbose")
+    group = ("--group-id", trial.name, "--group-protocol", protocol, "--verbose")
     with (
         start("consumer1", "VerifiableConsumer", *group) as first,
         start("consumer2", "VerifiableConsumer", *group) as second,
@@ -61,7 +61,7 @@ def check(trial: Trial) -> None:
         acknowledged = records(producer, "producer_send_success")
         first.until("the last records", lambda: consumed() >= acknowledged)
 
-        log = sorted(tuple(map(int, line.split())) for line in trial.records("verifiable", "%p %o %s"))
+        log = sorted(tuple(map(int, line.split())) for line in trial.records(trial.name, "%p %o %s"))
         print(f"    {len(acknowledged)} records were acknowledged")
         trial.expect("failed sends", events(producer, "producer_send_error"), [])
         trial.expect("acknowledged but not in the log, or the reverse", acknowledged ^ set(log), set())

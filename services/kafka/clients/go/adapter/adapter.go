@@ -15,6 +15,7 @@ import (
 // Request is one step. README.md lists the fields that each step has.
 type Request struct {
 	Do, Address, Topic, Group, Codec, Name string
+	Protocol, Version, Target, End         string
 	Login                                  *Login
 	Partition, Partitions                  int32
 	Count                                  int

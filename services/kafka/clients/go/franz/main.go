@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"clients/adapter"
@@ -44,6 +45,9 @@ func perform(r adapter.Request) (any, error) {
 	if r.Codec != "" {
 		options = append(options, kgo.ProducerBatchCompression(codecs[r.Codec]))
 	}
+	if r.Protocol == "consumer" {
+		options = append(options, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()))
+	}
 	step := administer
 	switch r.Do {
 	case "produce":
@@ -51,7 +55,7 @@ func perform(r adapter.Request) (any, error) {
 	case "consume":
 		step, options = consume, append(options, kgo.ConsumerGroup(r.Group), kgo.ConsumeTopics(r.Topic))
 	case "transact":
-		step, options = transact, append(options, kgo.TransactionalID(r.Group))
+		return nil, transact(append(options, kgo.TransactionalID(r.Group)), r)
 	}
 	client, err := kgo.NewClient(options...)
 	if err != nil {
@@ -98,14 +102,41 @@ func consume(client *kgo.Client, r adapter.Request) (any, error) {
 	return records, client.CommitUncommittedOffsets(ctx)
 }
 
-func transact(client *kgo.Client, r adapter.Request) (any, error) {
-	if err := client.BeginTransaction(); err != nil {
-		return nil, err
+func transact(options []kgo.Opt, r adapter.Request) error {
+	member := append(slices.Clone(options), kgo.ConsumerGroup(r.Group), kgo.ConsumeTopics(r.Topic))
+	session, err := kgo.NewGroupTransactSession(member...)
+	if err != nil {
+		return err
 	}
-	if err := client.ProduceSync(ctx, &kgo.Record{Topic: r.Topic, Value: []byte("in a transaction")}).FirstErr(); err != nil {
-		return nil, err
+	defer session.Close()
+	if err := session.Begin(); err != nil {
+		return err
 	}
-	return nil, client.EndTransaction(ctx, kgo.TryCommit)
+	var copies []*kgo.Record
+	for len(copies) < r.Count {
+		fetches := session.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return err
+		}
+		for _, got := range fetches.Records() {
+			copies = append(copies, &kgo.Record{Topic: r.Target, Key: []byte(r.End), Value: got.Value})
+		}
+	}
+	if err := session.ProduceSync(ctx, copies...).FirstErr(); err != nil {
+		return err
+	}
+	if r.End == "fence" {
+		successor, err := kgo.NewClient(options...)
+		if err != nil {
+			return err
+		}
+		defer successor.Close()
+		if _, _, err := successor.ProducerID(ctx); err != nil {
+			return err
+		}
+	}
+	_, err = session.End(ctx, r.End != "abort")
+	return err
 }
 
 func administer(client *kgo.Client, r adapter.Request) (any, error) {

@@ -29,6 +29,14 @@ func perform(r adapter.Request) (any, error) {
 	config.Producer.Return.Successes = true
 	config.Producer.Partitioner = sarama.NewManualPartitioner
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	if r.Version != "" {
+		version, err := sarama.ParseKafkaVersion(r.Version)
+		if err != nil {
+			return nil, err
+		}
+		// Like older releases of sarama, it then sends that version's requests without asking the broker.
+		config.Version, config.ApiVersionsRequest = version, false
+	}
 	if r.Login != nil {
 		config.Net.TLS.Enable, config.Net.TLS.Config = true, r.Login.TLS()
 		config.Net.SASL.Enable, config.Net.SASL.User, config.Net.SASL.Password = true, r.Login.User, r.Login.Password
@@ -134,18 +142,47 @@ func consume(client sarama.Client, r adapter.Request) (any, error) {
 	return handler.records, err
 }
 
+// transact reads without joining the group, so its offsets are committed without a member's id.
 func transact(client sarama.Client, r adapter.Request) (any, error) {
 	producer, err := sarama.NewSyncProducerFromClient(client)
 	if err != nil {
 		return nil, err
 	}
 	defer producer.Close()
+	consumer, err := sarama.NewConsumerFromClient(client)
+	if err != nil {
+		return nil, err
+	}
+	defer consumer.Close()
+	partition, err := consumer.ConsumePartition(r.Topic, 0, sarama.OffsetOldest)
+	if err != nil {
+		return nil, err
+	}
+	defer partition.Close()
+
 	if err := producer.BeginTxn(); err != nil {
 		return nil, err
 	}
-	message := &sarama.ProducerMessage{Topic: r.Topic, Value: sarama.StringEncoder("in a transaction")}
-	if _, _, err := producer.SendMessage(message); err != nil {
+	for range r.Count {
+		got := <-partition.Messages()
+		copied := &sarama.ProducerMessage{Topic: r.Target, Key: sarama.StringEncoder(r.End), Value: sarama.ByteEncoder(got.Value)}
+		if _, _, err := producer.SendMessage(copied); err != nil {
+			return nil, err
+		}
+	}
+	offsets := map[string][]*sarama.PartitionOffsetMetadata{r.Topic: {{Partition: 0, Offset: int64(r.Count), LeaderEpoch: -1}}}
+	if err := producer.AddOffsetsToTxn(offsets, r.Group); err != nil {
 		return nil, err
+	}
+	switch r.End {
+	case "abort":
+		return nil, producer.AbortTxn()
+	case "fence":
+		successor, err := sarama.NewSyncProducer(r.Brokers(), client.Config())
+		if err != nil {
+			return nil, err
+		}
+		defer successor.Close()
 	}
 	return nil, producer.CommitTxn()
 }
