@@ -24,6 +24,8 @@ pub(crate) struct Gateway {
     pub own: Client,
     /// Identifies the cluster to Kafka's clients.
     pub cluster_id: String,
+    /// Kafka's name for how clients connect, such as `SASL_SSL`.
+    pub security_protocol: &'static str,
     pub sites: Sites,
     /// The level at which a mirror's copies are read.
     pub mirror_level: Level,

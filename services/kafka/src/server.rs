@@ -85,6 +85,12 @@ pub fn run<'a>(
             mirror_level: args.mirror_consistency.map_or(Level::Linearizable, Level::from),
             announced: Default::default(),
             cluster_id: URL_SAFE_NO_PAD.encode(&origin.cluster_id),
+            security_protocol: match (require_token, tls.is_some()) {
+                (true, true) => "SASL_SSL",
+                (true, false) => "SASL_PLAINTEXT",
+                (false, true) => "SSL",
+                (false, false) => "PLAINTEXT",
+            },
             reporter: Reporter::new(output),
             callers,
             brokers,

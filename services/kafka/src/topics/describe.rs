@@ -17,7 +17,7 @@ use super::{
     each::{each, error_of, malformed},
     find,
 };
-use crate::{call::Call, refusal::Refusal};
+use crate::{brokers::Address, call::Call, refusal::Refusal};
 
 /// Kafka's numbers for the types of resources.
 pub(super) const TOPIC: i8 = 2;
@@ -29,6 +29,7 @@ const GROUP: i8 = 32;
 /// Kafka's numbers for where a value comes from.
 const FROM_TOPIC: i8 = 1;
 const FROM_ALL_BROKERS: i8 = 3;
+const FROM_OPTIONS: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
 
 pub(crate) async fn describe_configs(
@@ -78,6 +79,7 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
             let id = name.parse().map_err(|_| malformed("a broker's name is its id"))?;
             let mut entries = of_all_brokers(call).await;
             entries.extend(fixed(id));
+            entries.extend(listeners(call, id));
             Ok(entries)
         }
         // Nothing can be set for these, so nothing differs from a default.
@@ -130,6 +132,16 @@ fn fixed(id: i32) -> [Entry; 4] {
         ("node.id", number, id.to_string().into()),
     ];
     settings.map(|(name, kind, value)| entry(name, kind, value, FROM_DEFAULT).with_read_only(true))
+}
+
+/// Where clients reach a broker that is alive. All gateways have the same security options.
+fn listeners(call: &Call, id: i32) -> Option<Entry> {
+    let live = call.gateway.brokers.live();
+    let broker = live.iter().find(|broker| broker.id == id)?;
+    let address = Address { host: broker.host.clone(), port: broker.port };
+    let value = format!("{}://{address}", call.gateway.security_protocol);
+    let listeners = entry("advertised.listeners", Kind::List(&[]), value.into(), FROM_OPTIONS);
+    Some(listeners.with_read_only(true))
 }
 
 /// The value itself, and the default that it overrides.

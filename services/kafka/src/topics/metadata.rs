@@ -18,7 +18,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use quorate_client::{
-    Client, Consistency,
+    Client, Consistency, ErrorKind,
     topic::{Settings, Topic, TopicError},
 };
 use quorate_proto::{groups::name_groups, topics::is_topic_name};
@@ -249,6 +249,17 @@ async fn create_missing(call: &Call, name: &str, defaults: &BrokerSettings) -> R
         let topic = Topic::new(name, defaults.partitions(), defaults.for_topics().clone());
         return match topics.create(&topic).await {
             Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
+            Err(TopicError::Cluster(error))
+                if error.kind() == ErrorKind::NotAllowed && defaults.partitions() > 1 =>
+            {
+                // The client only learns that the topic is unknown, and its rule may once have been enough.
+                call.gateway.report(&format!(
+                    "can't create the topic {name:?} with num.partitions = {}, which needs create on {name}/#: {}",
+                    defaults.partitions(),
+                    error.message()
+                ));
+                Err(error.into())
+            }
             Err(error) => Err(error.into()),
         };
     }

@@ -21,7 +21,7 @@ fn compressed(numbered: Numbered, values: &[&[u8]]) -> ProduceRequest {
 
 #[test]
 fn only_the_size_of_a_record_limits_its_headers() {
-    let cluster = Cluster::of(1);
+    let (cluster, mirror) = crate::sites::Site::pair();
     let gateway = Gateway::start(&cluster, &[]);
     let mut client = gateway.connect();
     let with_headers = |count: usize| {
@@ -42,7 +42,20 @@ fn only_the_size_of_a_record_limits_its_headers() {
         let read = cluster.json(&["read", name]);
         assert_eq!(read["headers"].as_array().unwrap().len(), 20_000, "{name}");
     }
+    let _runner = mirror.mirror("dr", &cluster, "packed");
+    mirror.wait("the copy", |mirror| mirror.quorate(&["read", "packed"]).stdout == b"v\n");
+    assert!(mirror.json(&["read", "packed"]) == cluster.json(&["read", "packed"]));
+
     cluster.ok(&["log", "trim", "table", "--before", "1"]);
+    let archive = cluster.path("archive").display().to_string();
+    cluster.ok(&["archive", "run", "--once", "--hold-bytes", "0", "--to", &archive]);
+    for name in ["plain", "table"] {
+        cluster.ok(&["topic", "delete", name, "--yes"]);
+        cluster.ok(&["restore", "--yes", "--logs", name, "--from", &archive]);
+    }
+    // This gateway doesn't have the deleted topics in its cache.
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut client = gateway.connect();
     for name in ["plain", "table"] {
         let fetched = fetch::fetch(&mut client, &fetch::request(name, &[0], 1 << 20));
         assert!(fetch::records(&fetched[0])[0].headers == sent[0].headers, "{name}");

@@ -83,7 +83,12 @@ fn consumers_get_the_topics_codec(Site { a, cluster, .. }: &mut Site) {
     assert!(cluster.ok(&["read", "codecs"]) == format!("{value}\n").repeat(codecs.len()));
 }
 
-fn real_values_are_reported(Site { a, cluster, .. }: &mut Site) {
+fn real_values_are_reported(Site { a, cluster, gateways, .. }: &mut Site) {
+    let broker = a.0.call(4, &description(BROKER, "1")).results.remove(0).configs;
+    let listeners = broker.into_iter().find(|entry| entry.name == text("advertised.listeners"));
+    let expected = format!("PLAINTEXT://{}", gateways[0].address);
+    assert_eq!(listeners.unwrap().value, Some(text(&expected)));
+
     let asked = [("max.message.bytes", "10485760"), ("min.insync.replicas", "2")];
     let created = a.0.call(6, &creation("real", 1, &asked)).topics.remove(0).configs.unwrap();
     let size = created.into_iter().find(|entry| entry.name == text("max.message.bytes"));
@@ -139,6 +144,8 @@ fn changing_the_defaults_needs_a_permission() {
     assert_eq!(operator.alter_brokers(&edits), Ok(()));
     assert_eq!(application.count("t", true), Ok(2));
     assert_eq!(application.settings("t"), "retention.bytes=80000");
+    assert_eq!(user("narrow", "read,create:u").count("u", true), Err(UnknownTopicOrPartition));
+    cluster.wait("the reason", |_| gateway.process.output().unwrap().contains("create on u/#"));
 }
 
 #[test]
