@@ -35,10 +35,12 @@ For `typical`:
   CODEC               none, gzip, snappy, lz4 or zstd [lz4; bulk: zstd]
   RATE                the records a second of the paced loads [steady: 2000; wide: 5000]
   NO_KAFKA            if set, leave Kafka out
+  IN_MEMORY           if set, add a broker without replicas or a disk, which shows the limits of the client
 TEXT
 }
 
 LOAD=$TARGET_DIR/peers/kafka/load
+MEMORY_BROKER=$TARGET_DIR/peers/kafka/memory
 PATH=$PATH:/usr/local/go/bin
 
 need_go() { command -v go >/dev/null || die "there is no Go"; }
@@ -51,6 +53,7 @@ prepare() {
   need_go
   "$HERE/kafka.sh" fetch
   go -C "$HERE" build -buildvcs=false -o "$(realpath "$LOAD")" ./load || die "the load generator could not be built"
+  go -C "$HERE" build -buildvcs=false -o "$(realpath "$MEMORY_BROKER")" ./memory || die "the in-memory broker could not be built"
 }
 
 # The processes other than Kafka's, and the options of the load generator.
@@ -98,6 +101,16 @@ start_gateway() {
   fi
 }
 
+# start_memory_broker PORT
+start_memory_broker() {
+  "$MEMORY_BROKER" -port "$1" >"$data/memory.log" 2>&1 &
+  started+=($!) options+=(-memory "127.0.0.1:$1" -memory-pid $!)
+  if ! wait_for 60 grep -qs 'listening for Kafka clients' "$data/memory.log"; then
+    tail "$data/memory.log" >&2
+    die "the in-memory broker did not start"
+  fi
+}
+
 start_kafka() {
   local since=$SECONDS brokers
   brokers=$("$HERE/kafka.sh" up "$data/kafka" $((BASE_PORT + 300)))
@@ -109,7 +122,7 @@ start_kafka() {
 # Refuses the settings that a comparison would ignore.
 check_settings() {
   local name
-  for name in ONLY PARTITIONS CODEC RATE NO_KAFKA BASELINE; do
+  for name in ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY BASELINE; do
     [[ -z ${!name:-} || $1 == typical || "$1 $name" == 'builds BASELINE' ]] || die "\`$1\` does not take $name" "unset $name"
   done
   [[ $1 != builds || -n ${BASELINE:-} ]] || die "\`builds\` needs BASELINE" "bench/kafka/versus.sh --help"
@@ -127,6 +140,7 @@ measure() {
   SECONDS=0
   start_quorate quorate "$BIN_DIR" "$BASE_PORT" "$comparison"
   [[ -z ${BASELINE:-} ]] || start_quorate baseline "$BASELINE" $((BASE_PORT + 20)) "$comparison"
+  [[ -z ${IN_MEMORY:-} ]] || start_memory_broker $((BASE_PORT + 390))
   [[ $comparison == builds || -n ${NO_KAFKA:-} ]] || start_kafka
   [[ -z ${WARM_UP:-} ]] || options+=(-warm-up "$WARM_UP")
   if [[ $comparison == typical ]]; then
@@ -151,7 +165,7 @@ measure() {
 settings_used() {
   local name words
   words=QUORATE_BUILD_PROFILE=$(built_profile)
-  for name in ROUNDS DURATION WARM_UP LIMIT ONLY PARTITIONS CODEC RATE NO_KAFKA KAFKA_HEAP KAFKA_EXTRA; do
+  for name in ROUNDS DURATION WARM_UP LIMIT ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY KAFKA_HEAP KAFKA_EXTRA; do
     [[ -z ${!name:-} ]] || words+=" $name=$(printf %q "${!name}")"
   done
   echo "$words${BASELINE:+ BASELINE=DIR}"

@@ -27,6 +27,8 @@ var (
 	comparison = flag.String("comparison", "run", "run, gateway, typical or builds, as in versus.sh")
 	brokers    = flag.String("brokers", "", "Kafka's addresses")
 	kafkaPIDs  = flag.String("kafka-pids", "", "the process ids of the brokers")
+	memory     = flag.String("memory", "", "typical: the address of the broker that keeps its records in memory")
+	memoryPID  = flag.String("memory-pid", "", "typical: its process id")
 	dir        = flag.String("dir", "", "a directory on the disk that both systems use")
 	out        = flag.String("out", "", "the directory for the results")
 	rounds     = flag.Int("rounds", 3, "measure everything this many times")

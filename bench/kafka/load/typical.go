@@ -29,12 +29,13 @@ const (
 type service struct {
 	name, seeds string
 	pids        []string
+	replicas    int16
 }
 
 // Runs the typical loads on each build of Quorate and on Kafka, with one Kafka client for all.
 func runTypical(results *report.SideBySide, loads []typicalLoad) {
 	_, javas := begin(&results.Results)
-	kafka := service{report.KafkaDefault, *brokers, javas}
+	kafka := service{report.KafkaDefault, *brokers, javas, 3}
 	if *brokers != "" {
 		since := time.Now()
 		for n := 0; time.Since(since) < *warmUp; n++ {
@@ -46,7 +47,10 @@ func runTypical(results *report.SideBySide, loads []typicalLoad) {
 	inRounds(*budget, func(round int) {
 		var services []service
 		for _, b := range buildsInTurn(round) {
-			services = append(services, service{b.name, b.gateway, b.servers()})
+			services = append(services, service{b.name, b.gateway, b.servers(), 3})
+		}
+		if *memory != "" {
+			services = append(services, service{report.InMemory, *memory, []string{*memoryPID}, 1})
 		}
 		if *brokers != "" {
 			services = append(services, kafka)
@@ -74,7 +78,7 @@ func (s service) measure(l typicalLoad) report.Figures {
 	topic := fmt.Sprint("typical-", time.Now().UnixNano())
 	admin := kadm.NewClient(s.client())
 	defer admin.Close()
-	must(admin.CreateTopic(ctx, int32(l.partitions), 3, map[string]*string{"file.delete.delay.ms": new("0")}, topic))
+	must(admin.CreateTopic(ctx, int32(l.partitions), s.replicas, map[string]*string{"file.delete.delay.ms": new("0")}, topic))
 	defer func() { must(admin.DeleteTopic(ctx, topic)) }()
 	var producers []*kgo.Client
 	for range typicalProducers {

@@ -12,6 +12,9 @@ import (
 // Baseline is a second build of Quorate in the same run.
 const Baseline = "Quorate, baseline"
 
+// InMemory is one broker without replicas or a disk, which shows the limits of the client.
+const InMemory = "in memory"
+
 // SideBySide are results whose loads and systems depend on the options of the run. Quorate is always among the systems.
 type SideBySide struct{ Results }
 
@@ -29,6 +32,9 @@ var Typical = Page{"kafka-typical", "Typical Kafka loads", `
 - Processor time and memory include Quorate's gateway. Processor time excludes Java's compilers, and memory excludes the page cache.
 - Disk bytes are counted at the device for all three replicas, per byte of uncompressed keys and values.
 `}
+
+const inMemoryMethod = `- "In memory" is a single process, franz-go's kfake, which keeps one copy and has no disk. It shows the limits of the client.
+`
 
 // Builds is the page of the loads with one log on two builds of Quorate.
 var Builds = Page{"builds", "Two builds of Quorate", `
@@ -67,7 +73,11 @@ func (p Page) Render(dir string) error {
 	for _, load := range r.loads() {
 		r.compare(&page, load)
 	}
-	r.setup(&page, "Three servers of each system, a gateway for each build of Quorate", p.method)
+	method := p.method
+	if slices.Contains(r.systems(), InMemory) {
+		method += inMemoryMethod
+	}
+	r.setup(&page, "Three servers of each system, a gateway for each build of Quorate", method)
 	return os.WriteFile(filepath.Join(dir, p.name+".md"), []byte(page.String()), 0o644)
 }
 
