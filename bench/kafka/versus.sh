@@ -30,7 +30,7 @@ Environment:
   KAFKA_HEAP, KAFKA_EXTRA   see bench/kafka/kafka.sh --help
 
 For `typical`:
-  ONLY                some of the loads steady, wide and bulk, separated by commas
+  ONLY                some of the loads steady, wide, bulk and transactions, separated by commas [the first three]
   PARTITIONS          the partitions of each load [12; wide: 100]
   CODEC               none, gzip, snappy, lz4 or zstd [lz4; bulk: zstd]
   RATE                the records a second of the paced loads [steady: 2000; wide: 5000]
@@ -93,7 +93,9 @@ start_quorate() {
 
 # start_gateway NAME ADDRESS
 start_gateway() {
-  "$BIN_DIR/quorate" gateway --kafka "$2" >"$data/$1-gateway.log" 2>&1 &
+  local features=()
+  [[ ${ONLY:-} != *transactions* ]] || features=(--kafka-transactions)
+  "$BIN_DIR/quorate" gateway --kafka "$2" "${features[@]}" >"$data/$1-gateway.log" 2>&1 &
   started+=($!) options+=("-$1-gateway" "$2" "-$1-gateway-pid" $!)
   if ! wait_for 60 grep -qs 'listening for Kafka clients' "$data/$1-gateway.log"; then
     tail "$data/$1-gateway.log" >&2

@@ -80,17 +80,22 @@ func (s service) measure(l typicalLoad) report.Figures {
 	defer admin.Close()
 	must(admin.CreateTopic(ctx, int32(l.partitions), s.replicas, map[string]*string{"file.delete.delay.ms": new("0")}, topic))
 	defer func() { must(admin.DeleteTopic(ctx, topic)) }()
-	var producers []*kgo.Client
-	for range typicalProducers {
-		producer := s.client(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(typicalLinger),
-			kgo.ProducerBatchCompression(codecs[l.codec]))
-		defer producer.Close()
+	var producers []*eventProducer
+	for n := range typicalProducers {
+		options := []kgo.Opt{
+			kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(typicalLinger), kgo.ProducerBatchCompression(codecs[l.codec]),
+		}
+		if l.transactional {
+			options = append(options, kgo.TransactionalID(fmt.Sprint(topic, "-", n)))
+		}
+		producer := &eventProducer{client: s.client(options...), transactional: l.transactional}
+		defer producer.client.Close()
 		producers = append(producers, producer)
 	}
 	leadIn, _ := produceEvents(producers, leadInRate, time.Second)
 	var live []*follower
 	for range l.consumers {
-		f := s.follow(topic)
+		f := s.follow(topic, l.transactional)
 		defer f.client.Close()
 		f.await(leadIn)
 		live = append(live, f)
@@ -118,7 +123,7 @@ func (s service) measure(l typicalLoad) report.Figures {
 	figures[report.Disk] = (flushed(*dir) - disk) / float64(bytes)
 	var replay *follower
 	replayed := s.observe(func() int {
-		replay = s.follow(topic)
+		replay = s.follow(topic, l.transactional)
 		replay.await(leadIn + records)
 		return int(leadIn + records)
 	})
@@ -135,7 +140,7 @@ func (s service) observe(work func() int) report.Figures {
 }
 
 // Each record carries the time at which it was due, so a stall is charged to every record that it delays.
-func produceEvents(producers []*kgo.Client, rate int, limit time.Duration) (records, bytes int64) {
+func produceEvents(producers []*eventProducer, rate int, limit time.Duration) (records, bytes int64) {
 	keys, events := orderEvents()
 	var all sync.WaitGroup
 	since := time.Now()
@@ -154,9 +159,9 @@ func produceEvents(producers []*kgo.Client, rate int, limit time.Duration) (reco
 				record := &kgo.Record{Key: keys[n%len(keys)], Value: events[n%len(keys)], Headers: []kgo.RecordHeader{header}}
 				atomic.AddInt64(&records, 1)
 				atomic.AddInt64(&bytes, int64(len(record.Key)+len(record.Value)))
-				producer.Produce(ctx, record, checked)
+				producer.produce(record)
 			}
-			check(producer.Flush(ctx))
+			producer.finish()
 		})
 	}
 	all.Wait()
@@ -171,18 +176,28 @@ type follower struct {
 	latencies []time.Duration
 }
 
-func (s service) follow(topic string) *follower {
-	f := &follower{client: s.client(kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500*time.Millisecond))}
+func (s service) follow(topic string, transactional bool) *follower {
+	options := []kgo.Opt{kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500 * time.Millisecond)}
+	if transactional {
+		// Kafka's commit markers take offsets, so the check for gaps has to see them.
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
+	}
+	f := &follower{client: s.client(options...)}
 	go func() {
 		next := nextOffsets{}
 		for fetches := f.client.PollFetches(ctx); !fetches.IsClientClosed(); fetches = f.client.PollFetches(ctx) {
 			now := time.Now().UnixMicro()
+			var records int64
 			fetches.EachRecord(func(r *kgo.Record) {
 				check(next.advance(r))
+				if r.Attrs.IsControl() {
+					return
+				}
+				records++
 				due := int64(binary.BigEndian.Uint64(r.Headers[0].Value))
 				f.latencies = append(f.latencies, time.Duration(now-due)*time.Microsecond)
 			})
-			f.seen.Add(int64(fetches.NumRecords()))
+			f.seen.Add(records)
 		}
 	}()
 	return f

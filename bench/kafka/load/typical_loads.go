@@ -19,12 +19,15 @@ type typicalLoad struct {
 	// Records a second from all producers together; 0 is as fast as possible.
 	rate  int
 	codec string
+	// Such a load runs only if it is named, because a baseline's gateway may have no transactions.
+	transactional bool
 }
 
 var typicalLoads = []typicalLoad{
 	{name: "steady", partitions: 12, consumers: 3, rate: 2000, codec: "lz4"},
 	{name: "wide", partitions: 100, consumers: 1, rate: 5000, codec: "lz4"},
 	{name: "bulk", partitions: 12, codec: "zstd"},
+	{name: "transactions", partitions: 12, codec: "zstd", transactional: true},
 }
 
 var codecs = map[string]kgo.CompressionCodec{
@@ -36,6 +39,9 @@ func (l typicalLoad) title() string {
 	rate := "unpaced"
 	if l.rate > 0 {
 		rate = fmt.Sprint(l.rate, " records/s")
+	}
+	if l.transactional {
+		rate += fmt.Sprint(", commits every ", commitInterval.Milliseconds(), " ms")
 	}
 	return fmt.Sprintf("%s: %s, %s, %s, %s", l.name, rate, counted(l.partitions, "partition"),
 		counted(l.consumers, "live consumer"), l.codec)
@@ -66,11 +72,12 @@ func (v variation) loads() (loads []typicalLoad, err error) {
 	names := strings.FieldsFunc(v.only, func(r rune) bool { return r == ',' })
 	for _, name := range names {
 		if !slices.ContainsFunc(typicalLoads, func(l typicalLoad) bool { return l.name == name }) {
-			return nil, fmt.Errorf("there is no load %q; use steady, wide or bulk", name)
+			return nil, fmt.Errorf("there is no load %q; use steady, wide, bulk or transactions", name)
 		}
 	}
 	for _, l := range typicalLoads {
-		if len(names) > 0 && !slices.Contains(names, l.name) {
+		isDefault := len(names) == 0 && !l.transactional
+		if !isDefault && !slices.Contains(names, l.name) {
 			continue
 		}
 		l.partitions = cmp.Or(v.partitions, l.partitions)

@@ -16,6 +16,7 @@ func TestOptionsSelectAndChangeTheTypicalLoads(t *testing.T) {
 			"wide: 5000 records/s, 100 partitions, 1 live consumer, lz4",
 			"bulk: unpaced, 12 partitions, 0 live consumers, zstd",
 		},
+		{only: "transactions"}: {"transactions: unpaced, commits every 100 ms, 12 partitions, 0 live consumers, zstd"},
 		{only: "bulk,wide", partitions: 1, rate: 70, codec: "gzip"}: {
 			"wide: 70 records/s, 1 partition, 1 live consumer, gzip",
 			"bulk: unpaced, 1 partition, 0 live consumers, gzip",
