@@ -217,6 +217,7 @@ stage_sdk_faults() {
 
 stage_kafka_clients() {
   with_programs services/kafka/clients/check.sh
+  with_programs services/kafka/clients/check.sh --own-suites
   local accepted=$TARGET_DIR/accepted-batches
   QUORATE_FUZZ_CASES=200000 QUORATE_FUZZ_ACCEPTED=$accepted run_tests --test all -- mutations::
   services/kafka/clients/check.sh --decode "$accepted"
