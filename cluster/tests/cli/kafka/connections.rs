@@ -21,7 +21,7 @@ fn bad_frames_cost_one_connection_and_are_explained() {
         (b"\0\0\0\x02\0\x03", "has no header"),
         (b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x07\0\0\x7f\xff\xff\xff", "more than 100000"),
         (b"\0\0\0\x0a\0\x00\0\x02\0\0\0\x07\0\0", "version 2 of Produce is not supported"),
-        (b"\0\0\0\x0a\0\x1a\0\x00\0\0\0\x07\0\0", "EndTxn is not supported"),
+        (b"\0\0\0\x0a\0\x34\0\x00\0\0\0\x07\0\0", "Vote is not supported"),
     ];
     for (bytes, explanation) in bad {
         let mut connection = gateway.connect();

@@ -95,6 +95,11 @@ impl Lease {
         self.held.lock().as_ref().is_some_and(|(_, until)| boot_time() + time < *until)
     }
 
+    fn until_renewal(&self) -> Duration {
+        let until = self.held.lock().as_ref().map_or(Duration::ZERO, |(_, until)| *until);
+        (until + RENEW_EVERY).saturating_sub(boot_time() + RELIABLE)
+    }
+
     /// Whether the lease can neither be renewed nor expire, because its group has no majority.
     pub fn is_suspended(&self) -> bool {
         let is_held = self.held.lock().is_some();
@@ -280,6 +285,10 @@ impl Brokers {
     /// Renews the lease and follows the other gateways, until it is dropped.
     pub async fn maintain(&self, reporter: &Reporter) -> Infallible {
         let renewing = async {
+            // A renewal that is under way when the gateway stops could take the lease again.
+            if self.moved.lock().is_none() {
+                time::sleep(self.lease.until_renewal()).await;
+            }
             let mut was_renewed = true;
             loop {
                 let problem = match self.renew().await {
