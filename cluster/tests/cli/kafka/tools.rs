@@ -13,7 +13,7 @@ use kafka_protocol::{
 
 use super::{
     harness::{Connection, Gateway, text, topic},
-    topics::admin::{Admin, Answer, answer, lookup},
+    topics::admin::{Admin, Answer, TOPIC, answer, description, lookup},
     versions::{Part::*, ask, bytes},
 };
 use crate::cluster::Cluster;
@@ -214,11 +214,14 @@ fn partitions_look_as_healthy_as_their_raft_group() {
     let mut cluster = Cluster::of(3);
     let gateway = Gateway::start(&cluster, &[]);
     let connection = &mut gateway.connect();
+    cluster.ok(&["log", "create", "unseen"]);
     connection.create_topic("t", 2, &[]);
     cluster.wait("healthy partitions", |_| replicas(connection, "t") == [(1, 1); 2]);
 
     cluster.kill_node(3);
     cluster.wait("under-replicated partitions", |_| replicas(connection, "t") == [(2, 1); 2]);
+    // Only nodes 1 and 2 can commit this, so node 1 has both topics afterwards.
+    cluster.wait("an append", |_| Admin(gateway.connect()).produce("t", 0).is_ok());
     cluster.kill_node(2);
     cluster.wait("no replica in sync", |_| {
         matches!(replicas(connection, "t")[..], [(3.., 0), (3.., 0)])
@@ -227,6 +230,19 @@ fn partitions_look_as_healthy_as_their_raft_group() {
     let described =
         connection.call(0, &DescribeTopicPartitionsRequest::default().with_topics(named));
     assert_eq!(described.topics[0].partitions[1].leader_id.0, -1);
+    // These are the steps of kafka-topics.sh, for a topic that the gateway has not looked up.
+    cluster.wait("the list of topics", |_| {
+        let mut lister = gateway.connect();
+        lister.send(12, &MetadataRequest::default().with_topics(None));
+        lister.receive_frame().is_some_and(|frame| frame.windows(6).any(|name| name == b"unseen"))
+    });
+    let named = vec![TopicRequest::default().with_name(topic("unseen"))];
+    let describe = DescribeTopicPartitionsRequest::default().with_topics(named);
+    cluster.wait("the topic and its settings", |_| {
+        let described = connection.call(0, &describe).topics.remove(0);
+        let settings = connection.call(4, &description(TOPIC, "unseen")).results.remove(0);
+        described.partitions.iter().map(|one| one.leader_id.0).eq([-1]) && settings.error_code == 0
+    });
     assert_eq!(Admin(gateway.connect()).count("other", false), Err(LeaderNotAvailable));
     cluster.wait("the reason", |_| {
         gateway.process.output().unwrap().contains("clients wait for a topic")

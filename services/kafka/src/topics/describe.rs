@@ -16,6 +16,7 @@ use super::{
     defaults::{self, Described},
     each::{each, error_of, malformed},
     find,
+    survey::find_if_down,
 };
 use crate::{brokers::Address, call::Call, refusal::Refusal};
 
@@ -66,7 +67,10 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
     let name = resource.resource_name.as_str();
     match resource.resource_type {
         TOPIC => {
-            let topic = find(call, name).await?;
+            let topic = match find_if_down(call, name).await {
+                Some(topic) => topic,
+                None => find(call, name).await?,
+            };
             Ok(entries(&topic.settings_in_effect()).collect())
         }
         // Only the settings that were changed for all brokers.

@@ -31,7 +31,7 @@ use super::{
     cache::{Summary, is_outage},
     defaults::{self, BrokerSettings},
     each::before,
-    survey::Survey,
+    survey::{Survey, find_if_down},
     topics_of, unknown,
 };
 use crate::{brokers::Broker, call::Call, refusal::Refusal};
@@ -58,10 +58,16 @@ pub(super) enum Asked {
 /// What a lookup of topics should do.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted {
+    /// A topic that is down is described as a remaining replica knows it.
+    pub last_known: bool,
     /// Missing topics are created.
     pub creation: bool,
     /// The logs of further partitions are listed, for their epochs and their health.
     pub details: bool,
+}
+
+impl Wanted {
+    pub const FOR_TOOLS: Self = Self { last_known: true, creation: false, details: true };
 }
 
 pub(super) type Found = (Asked, Result<Summary, Refusal>);
@@ -81,7 +87,7 @@ pub(crate) async fn metadata(
     let asked = topics.map(|topics| topics.into_iter().map(as_asked).collect());
     let gateway = &call.gateway;
     let details = call.version >= EPOCHS_SINCE || !gateway.health.findings().is_healthy();
-    let wanted = Wanted { creation: request.allow_auto_topic_creation, details };
+    let wanted = Wanted { last_known: false, creation: request.allow_auto_topic_creation, details };
     let (topics, survey) = gather(call, asked, wanted).await?;
     check_reachable(call, &survey.live);
     let brokers = survey.live.iter().map(|broker| {
@@ -151,7 +157,17 @@ pub(super) async fn gather(
 
 async fn describe(call: &Call, asked: Asked, wanted: Wanted, deadline: Instant) -> (Found, Later) {
     let topic = match &asked {
-        Asked::Name(name) => before(deadline, look_up(call, name, wanted.creation)).await,
+        Asked::Name(name) => {
+            let found = async {
+                if wanted.last_known
+                    && let Some(topic) = find_if_down(call, name).await
+                {
+                    return Ok(Summary::of(&topic));
+                }
+                look_up(call, name, wanted.creation).await
+            };
+            before(deadline, found).await
+        }
         Asked::Id(id) => before(deadline, call.gateway.topics.current_by_id(call, *id)).await,
     };
     let later = match &topic {
@@ -175,11 +191,15 @@ async fn all(call: &Call, later: &mut Later) -> Result<Vec<Found>, Refusal> {
     let client = call.caller.client.with_timeout(LIST_TIMEOUT);
     let current = Consistency::linearizable();
     let mut topics = BTreeMap::new();
-    let missing = add_topics(&client, &current, |_| true, &mut topics, later).await?;
-    if !missing.is_empty() {
+    // `None`: no group has answered.
+    let missing = match add_topics(&client, &current, |_| true, &mut topics, later).await {
+        Err(refusal) if is_outage(&refusal) => None,
+        listed => Some(listed?),
+    };
+    if missing.as_ref().is_none_or(|missing| !missing.is_empty()) {
         later.is_partial = true;
-        let groups = name_groups(&missing);
-        let is_missing = |group| missing.contains(&group);
+        let groups = missing.as_ref().map_or("the cluster".to_owned(), name_groups);
+        let is_missing = |group| missing.as_ref().is_none_or(|missing| missing.contains(&group));
         let lost =
             add_topics(&client, &Consistency::eventual(), is_missing, &mut topics, later).await?;
         if lost.into_iter().any(is_missing) {

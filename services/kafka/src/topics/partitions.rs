@@ -39,7 +39,7 @@ pub(crate) async fn describe_topic_partitions(
         // Each topic takes at least one place, and the next cursor needs one more name.
         names.into_iter().take(left as usize + 1).map(Asked::Name).collect()
     });
-    let (found, survey) = gather(call, asked, Wanted { creation: false, details: true }).await?;
+    let (found, survey) = gather(call, asked, Wanted::FOR_TOOLS).await?;
     let mut answer = DescribeTopicPartitionsResponse::default();
     for (asked, topic) in found {
         let Asked::Name(name) = asked else { unreachable!("this request has no ids") };

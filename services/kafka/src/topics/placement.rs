@@ -44,8 +44,7 @@ impl Named {
     /// `None`: all that the caller may read.
     async fn look_up(call: &Call, names: Option<Vec<TopicName>>) -> Result<Self, Refusal> {
         let asked = names.map(|names| names.into_iter().map(Asked::Name).collect());
-        let (found, survey) =
-            gather(call, asked, Wanted { creation: false, details: true }).await?;
+        let (found, survey) = gather(call, asked, Wanted::FOR_TOOLS).await?;
         let topics = found.into_iter().filter_map(|(asked, topic)| match asked {
             Asked::Name(name) => Some((name, topic)),
             Asked::Id(_) => None,

@@ -4,9 +4,11 @@
 //! while its replica has failed, as a further replica that is offline. A partition that can't be
 //! used has no replica in sync.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::messages::BrokerId;
+use quorate_client::{Consistency, topic::Topic};
+use quorate_proto::topics::is_topic_name;
 
 use super::{announced::Later, cache::Summary, log_name};
 use crate::{
@@ -16,6 +18,23 @@ use crate::{
 
 /// A failed node's number among the brokers is this plus its own id.
 const NODES_FROM: u64 = 1_000_000;
+
+/// For asking a replica that needs no majority.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The topic as a remaining replica knows it, if the group of its first log has no majority. Tools
+/// give up on all topics when one can't be described, and so would fail when they are needed.
+pub(super) async fn find_if_down(call: &Call, name: &str) -> Option<Topic> {
+    let findings = call.gateway.health.findings();
+    if !findings.of_group(None).is_down || !is_topic_name(name) {
+        return None;
+    }
+    let client = call.caller.client.with_timeout(REPLICA_TIMEOUT);
+    // After an error, the usual lookup follows, and reports its own.
+    let (log, _) = client.describe_log(name, &Consistency::eventual()).await.ok()?;
+    let is_down = findings.of_group(Some(log.group)).is_down;
+    Topic::of(log).ok().filter(|topic| is_down && !topic.deleting)
+}
 
 pub(crate) struct Replicas {
     pub leader: BrokerId,
