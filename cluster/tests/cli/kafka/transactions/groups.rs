@@ -14,7 +14,10 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    kafka::groups::client::{Member, SUBSCRIPTION},
+    kafka::groups::{
+        client::{Member, SUBSCRIPTION},
+        consumers::Consumer,
+    },
 };
 
 /// An answer that wrongly doesn't wait arrives within this time, except on a very slow machine.
@@ -147,4 +150,29 @@ fn a_rebalance_aborts_a_transaction_that_outlasts_the_rebalance_timeout() {
     });
     assert_eq!(producer.commit(), Err(ProducerFenced));
     assert!(has_printed(&gateway, "it has outlasted the rebalance timeout"));
+}
+
+#[test]
+fn a_member_of_the_consumer_protocol_waits_for_the_transaction_of_the_previous_owner() {
+    let cluster = Cluster::of(1);
+    let gateway = start(&cluster);
+    let mut old = Consumer::new(gateway.connect(), "old");
+    assert_eq!(old.await_partitions(2), [0, 1]);
+    let mut new = Consumer::new(gateway.connect(), "new");
+    assert_eq!(new.heartbeat(), Ok(vec![]));
+    let mut producer = Producer::start(gateway.connect(), "copier");
+    producer.write(&["out"], "result");
+    producer.send_offset(&old.member, 1, 2).unwrap();
+    let before = old.member.on(gateway.connect());
+    assert_eq!(old.await_partitions(1), [0]);
+    assert_eq!(old.heartbeat(), Ok(vec![0]));
+
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| (new.await_partitions(1), values(&cluster, "out")));
+        std::thread::sleep(3 * MOMENT);
+        producer.commit().unwrap();
+        assert_eq!(waiting.join().unwrap(), (vec![1], "result".to_owned()));
+    });
+    assert_eq!(stable(&mut new.member, 1), Ok(2));
+    assert_eq!(producer.send_offset(&before, 1, 3), Err(IllegalGeneration));
 }
