@@ -23,9 +23,8 @@ pub const MAX_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600)
 /// A row that is at rest expires after this time.
 const ROW_LIFETIME: Duration = MAX_TRANSACTION_TIMEOUT.saturating_mul(2);
 pub const MAX_STAGED_BYTES: u64 = 1 << 30;
-/// Only the rows count. The tables' logs keep a little history for whoever investigates a problem.
-const HISTORY: Duration = Duration::from_secs(600);
-const HISTORY_BYTES: u64 = 16 << 20;
+/// How long a table remembers that a row has expired. The sweep reads the table every second.
+const KEEP_DELETIONS: Duration = Duration::from_secs(600);
 /// A row has one regular writer, so it takes a misbehaving client to lose this many races in a row.
 pub const MAX_ATTEMPTS: usize = 16;
 
@@ -91,16 +90,11 @@ impl Table {
         Entry { table: self.clone(), id: id.to_owned() }
     }
 
+    /// The sweep trims its log. To an archive, records that a retention has trimmed would be a loss.
     pub async fn create(&self) -> Result<(), Error> {
-        let retention = Retention {
-            max_age: Some(HISTORY),
-            max_bytes: Some(HISTORY_BYTES),
-            ..Retention::default()
-        };
         let options = TableOptions {
             if_absent: true,
-            retention: Some(retention.into()),
-            limits: TableLimits { max_bytes: None, keep_deletions: Some(HISTORY) },
+            limits: TableLimits { max_bytes: None, keep_deletions: Some(KEEP_DELETIONS) },
             ..TableOptions::default()
         };
         self.client.create_table(&self.name(), &options).await.map(drop)

@@ -28,6 +28,8 @@ const GRACE: Duration = Duration::from_millis(900);
 const IDLE_STAGING: Duration = Duration::from_secs(15 * 60);
 /// For the staging logs of one table.
 pub const MAX_STAGED_BYTES_PER_PRINCIPAL: u64 = 4 * MAX_STAGED_BYTES;
+/// Only a table's rows count, so its log is trimmed. It keeps its records for at least this long.
+const HISTORY: Duration = Duration::from_secs(60);
 /// Rows of a table that are worked on at once.
 const CHORES: usize = 32;
 const LOGS_PER_PAGE: u32 = 1000;
@@ -142,6 +144,10 @@ struct Sweep {
     /// `watched` reflects the rows before this offset.
     next_offset: u64,
     watched: HashMap<String, Watched>,
+    /// Where the table's log begins.
+    start_offset: u64,
+    /// Where it ended at some moment, and when that was. The next trim goes up to there.
+    mark: (u64, Instant),
     /// Dropping it ends the chores.
     chores: JoinSet<()>,
     /// By id. A chore that hangs delays only the next one for the same row.
@@ -157,6 +163,8 @@ impl Sweep {
             incarnation: None,
             next_offset: 0,
             watched: HashMap::new(),
+            start_offset: 0,
+            mark: (0, Instant::now()),
             chores: JoinSet::new(),
             running: HashMap::new(),
             turns: Arc::new(Semaphore::new(CHORES)),
@@ -189,7 +197,20 @@ impl Sweep {
                 self.running.insert(id.clone(), task);
             }
         }
+        self.trim().await?;
         Ok(true)
+    }
+
+    async fn trim(&mut self) -> Result<(), Error> {
+        let (offset, marked) = self.mark;
+        if marked.elapsed() < HISTORY {
+            return Ok(());
+        }
+        if offset > self.start_offset {
+            self.table.client.trim_log(&self.table.name(), offset, self.incarnation).await?;
+        }
+        self.mark = (self.next_offset, Instant::now());
+        Ok(())
     }
 
     /// Reads the rows that have changed. Returns whether the table exists.
@@ -204,11 +225,13 @@ impl Sweep {
         self.incarnation = incarnation;
         let Some(mut scanner) = scanner.filter(|_| !is_replaced) else {
             self.next_offset = 0;
+            self.mark = (0, Instant::now());
             self.watched.clear();
             return Ok(is_replaced);
         };
         let (incarnation, next_offset) =
             (scanner.header().incarnation, scanner.header().next_offset);
+        self.start_offset = scanner.header().start_offset;
         while let Some(stored) = scanner.next().await? {
             let Some(id) = names::id_of(&stored.key) else { continue };
             let earlier = self.watched.remove(id);

@@ -41,6 +41,10 @@ fn another_gateway_finishes_the_commit_of_one_that_was_killed() {
     first.process.kill().unwrap();
     unblock(&cluster);
     assert_eq!(values(&cluster, "out/1"), "");
+    // The sweep trims the table's log from time to time.
+    let staging = staging_logs(&cluster).remove(0);
+    let (table, _) = staging.rsplit_once('/').unwrap();
+    cluster.ok(&["log", "trim", table, "--before", &cluster.next_offset(table).to_string()]);
 
     // No client asks for it, and this gateway doesn't even serve transactions.
     let mut second = Gateway::start(&cluster, &["--broker-id", "2"]);
