@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The fault suite with franz-go as its client: a run for each group protocol and one with transactions, which must be
 # valid, and one with a careless client, which must not.
-# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the valid runs.
+# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the first two runs.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
@@ -24,8 +24,8 @@ for sdk in kafka kafka-kip848; do
   good "$sdk: $(grep '^the Kafka clients had' "$store/$sdk.txt")"
 done
 
-run transactions --workload transactions --install secured --groups 2 --nemesis kill,pause --operations split \
-  --rate 30 --time-limit 60 "$@" || failed transactions 'transactions under faults'
+run transactions --plan "$ROOT/jepsen/scenarios/transactions.json" --seed "${QUORATE_SEED:-$RANDOM}" ||
+  failed transactions 'transactions under faults'
 good "$(grep '^the transactions of' "$store/transactions.txt")"
 
 # The nodes have no faults here, so this also shows that those of the gateways lose answers.

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	mostRecords = 8
+	mostRecords = 32
 	pollTimeout = 500 * time.Millisecond
 	// A member that can't leave in this time is removed when its session expires.
 	leaveTimeout = 3 * time.Second

@@ -101,5 +101,6 @@ mod tests {
         assert_eq!(whole.schedule.kinds(), [Kind::KillService, Kind::PauseService]);
         whole.topology.sites = 2;
         assert!(whole.check().is_err());
+        Plan::parse(include_str!("../../scenarios/transactions.json")).unwrap().check().unwrap();
     }
 }

@@ -206,14 +206,14 @@ impl TransactionsLoad {
             let committed = count(Outcome::Committed);
             let aborted = count(Outcome::Aborted);
             let abandoned = count(Outcome::Abandoned);
+            let fenced = count(Outcome::Fenced);
             let summary = format!(
                 "the transactions of the {} group: {committed} committed, {aborted} aborted, \
-                 {abandoned} abandoned, {} fenced, {} without an answer",
+                 {abandoned} abandoned, {fenced} fenced, {} without an answer",
                 group.name(),
-                count(Outcome::Fenced),
                 count(Outcome::Unknown),
             );
-            match [committed, aborted, abandoned].contains(&0) {
+            match [committed, aborted, abandoned, fenced].contains(&0) {
                 true => self.recorder.not_covered(summary),
                 false => self.recorder.summarize(summary),
             }

@@ -53,15 +53,23 @@ pub(super) struct Worker {
     group: Protocol,
     number: usize,
     seed: Seed,
+    /// Until the next fate. A process that ends with an error doesn't reset it, so faults don't make fates rare.
+    transactions_left: u64,
     /// How many lives have met their fate.
     lives: usize,
     /// How often it has changed its transactional id.
     renamings: usize,
 }
 
+/// A number of transactions.
+fn draw_lifetime(seed: &mut Seed) -> u64 {
+    3 + seed.below(8)
+}
+
 impl Worker {
-    pub fn new(scene: Arc<Scene>, group: Protocol, number: usize, seed: Seed) -> Self {
-        Self { scene, group, number, seed, lives: 0, renamings: 0 }
+    pub fn new(scene: Arc<Scene>, group: Protocol, number: usize, mut seed: Seed) -> Self {
+        let transactions_left = draw_lifetime(&mut seed);
+        Self { scene, group, number, seed, transactions_left, lives: 0, renamings: 0 }
     }
 
     /// Runs one process after another. As in an application, any error ends a process.
@@ -100,14 +108,14 @@ impl Worker {
     /// Runs transactions, and returns the one that is to be the last.
     async fn serve(&mut self, kafka: &mut sdk::Client) -> Result<Staged> {
         self.open(kafka).await?;
-        let mut left = 4 + self.seed.below(16);
         loop {
             let staged = self.stage(kafka).await?;
             let misbehaves = !self.scene.is_ending();
-            if left == 0 && misbehaves {
+            if self.transactions_left == 0 && misbehaves {
+                self.transactions_left = draw_lifetime(&mut self.seed);
                 return Ok(staged);
             }
-            left = left.saturating_sub(1);
+            self.transactions_left = self.transactions_left.saturating_sub(1);
             if misbehaves && self.seed.one_in(ABORT_ONE_IN) {
                 kafka.result::<bool>(&json!({"do": "end", "commit": false})).await?;
                 self.note(staged, Outcome::Aborted);
