@@ -11,8 +11,11 @@ use kafka_protocol::{
 
 use super::{
     fetch,
-    groups::client::{Member, SUBSCRIPTION, TOPIC, result},
-    harness::{Gateway, topic},
+    groups::{
+        client::{Member, SUBSCRIPTION, TOPIC, result},
+        consumers::{Consumer, LONG_SESSIONS},
+    },
+    harness::{Gateway, text, topic},
 };
 use crate::{cluster::Cluster, sites::Site};
 
@@ -33,6 +36,14 @@ fn joined(gateway: &Gateway, group: &str) -> Member {
     member.join(7, SUBSCRIPTION).unwrap();
     member.sync(5, b"mine").unwrap();
     member
+}
+
+/// A member of KIP-848 with both partitions. Its group is in the same log as [`GROUP`].
+fn consuming(gateway: &Gateway) -> Consumer {
+    let mut consumer = Consumer::new(gateway.connect(), "m");
+    consumer.member.group = text("consumers-5").into();
+    consumer.await_partitions(2);
+    consumer
 }
 
 fn committed(member: &mut Member) -> i64 {
@@ -67,11 +78,13 @@ fn end_of(gateway: &Gateway, epoch: i32) -> i64 {
 #[test]
 fn a_restore_begins_an_epoch_and_earlier_consumers_cannot_pass_the_fork() {
     let cluster = Cluster::of(1);
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &LONG_SESSIONS);
     gateway.connect().create_topic(TOPIC, 2, &[]);
     append(&cluster, 2);
     let mut member = joined(&gateway, GROUP);
     member.commit(8, &[(1, 1, "")]).unwrap();
+    let mut consumer = consuming(&gateway);
+    consumer.member.commit(9, &[(1, 1, "")]).unwrap();
     let archive = cluster.path("archive").display().to_string();
     cluster.ok(&["archive", "run", "--once", "--hold-bytes", "0", "--to", &archive]);
     append(&cluster, 1);
@@ -88,6 +101,9 @@ fn a_restore_begins_an_epoch_and_earlier_consumers_cannot_pass_the_fork() {
     assert_eq!(read(&gateway, 0, new + 1), Err(UnknownLeaderEpoch));
 
     assert_eq!(member.commit(8, &[(1, 3, "")]), Err(UnknownMemberId));
+    assert_eq!(consumer.member.commit(9, &[(1, 3, "")]), Err(UnknownMemberId));
+    assert_eq!(consumer.heartbeat(), Err(UnknownMemberId));
+    assert_eq!(committed(&mut consuming(&gateway).member), 1);
     let mut alone = Member::new(gateway.connect(), "alone");
     let mut stale = alone.commit_request(&[(1, 3, "")]);
     stale.topics[0].partitions[0].committed_leader_epoch = 0;
@@ -144,8 +160,9 @@ fn members_and_producers_continue_through_switches_and_without_the_old_site() {
     let (mut eu, us) = Site::pair();
     eu.ok(&["topic", "create", TOPIC, "--partitions", "2"]);
     let _runner = us.mirror("dr", &eu, TOPIC);
-    let mut gateway = Gateway::start(&us, &["--other-site", &eu.profile]);
+    let mut gateway = Gateway::start(&us, &[["--other-site", &eu.profile], LONG_SESSIONS].concat());
     let mut member = joined(&gateway, GROUP);
+    let mut consumer = consuming(&gateway);
     let mut producer = gateway.connect();
     let id = producer.new_producer();
     let has_standby = |site: &Cluster, term: &str| {
@@ -160,6 +177,7 @@ fn members_and_producers_continue_through_switches_and_without_the_old_site() {
         member.commit(8, &[(1, offset, "")]).unwrap();
         old.wait("the gateway to move", |old| has_standby(old, &(sequence + 2).to_string()));
         member.commit(8, &[(1, offset + 1, "")]).unwrap();
+        assert_eq!(consumer.heartbeat(), Ok(vec![0, 1]));
     }
 
     // Only the standby copy is left of the group.
@@ -170,6 +188,9 @@ fn members_and_producers_continue_through_switches_and_without_the_old_site() {
     let mut member = member.on(gateway.connect());
     assert_eq!(member.sync(5, b"").unwrap(), "mine", "there is no rebalance");
     assert_eq!(committed(&mut member), 2);
+    consumer.member.connection = gateway.connect();
+    assert_eq!(consumer.heartbeat(), Ok(vec![0, 1]));
+    consumer.member.commit(9, &[(1, 2, "")]).unwrap();
     assert_eq!(gateway.connect().append(LOG, (id, 0, 2), &["r"]), Ok(2));
     member.commit(8, &[(1, 3, "")]).unwrap();
     assert_eq!(read(&gateway, 0, 0), Ok(vec![0; 3]));

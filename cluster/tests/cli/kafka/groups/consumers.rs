@@ -23,7 +23,7 @@ use crate::{
     kafka::harness::{Connection, Gateway, text, topic},
 };
 
-const LONG_SESSIONS: [&str; 2] = ["--kafka-session-timeout", "30m"];
+pub const LONG_SESSIONS: [&str; 2] = ["--kafka-session-timeout", "30m"];
 
 /// A member that takes and gives up partitions at once, and reports that with its next heartbeat.
 pub struct Consumer {

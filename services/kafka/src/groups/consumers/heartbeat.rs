@@ -256,7 +256,8 @@ impl Group {
                 before.subscription != subscription || before.details.assignor != details.assignor
             });
 
-        let mut growth = 0;
+        let described_bytes = subscription.described_bytes();
+        let mut growth = described_bytes.saturating_sub(before.map_or(0, |m| m.described_bytes));
         if let Some(resolved) = resolved.as_ref().filter(|_| has_new_topics) {
             growth += consumers.growth(&subscription, resolved);
         }
@@ -280,7 +281,14 @@ impl Group {
         }
         let member = former.and_then(|id| self.consumers.members.remove(id)).unwrap_or_default();
         self.changed |= heartbeat.epoch == JOIN_EPOCH || member.details != details;
-        let member = Consumer { details, subscription, is_away: false, seen: now, ..member };
+        let member = Consumer {
+            details,
+            subscription,
+            described_bytes,
+            is_away: false,
+            seen: now,
+            ..member
+        };
         self.consumers.members.insert(heartbeat.member.clone(), member);
         if needs_targets {
             self.next_epoch();

@@ -58,6 +58,8 @@ pub struct Consumer {
     pub details: Details,
     /// Always a key of [`Consumers::subscriptions`].
     pub subscription: Arc<Subscription>,
+    /// Its [`Subscription::described_bytes`]. A description of the group repeats them for each member.
+    described_bytes: usize,
     /// The group's epoch when the member last had to change its partitions.
     pub epoch: i32,
     /// The member still has this one if an answer was lost.
@@ -100,6 +102,7 @@ impl Consumer {
         let partitions = self.target.len() + self.assigned.len() + self.revoking.len();
         2 * ENTRY_BYTES
             + id.len()
+            + self.described_bytes
             + labels.map(String::len).sum::<usize>()
             + PARTITION_BYTES * partitions
     }

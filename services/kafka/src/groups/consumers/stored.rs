@@ -158,6 +158,7 @@ impl Consumer {
         };
         Some(Self {
             details,
+            described_bytes: subscription.described_bytes(),
             subscription,
             epoch: stored.epoch,
             previous_epoch: stored.previous_epoch,

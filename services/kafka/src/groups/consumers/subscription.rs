@@ -16,6 +16,7 @@ const PATTERN_REFRESH: Duration = Duration::from_secs(10);
 const MAX_PATTERN_BYTES: usize = 32 << 10;
 const MAX_COMPILED_BYTES: usize = 4 << 20;
 const TOPIC_BYTES: usize = 64;
+const LENGTH_BYTES: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subscription {
@@ -29,6 +30,11 @@ impl Subscription {
     pub fn bytes(&self) -> usize {
         let names: usize = self.names.iter().map(|name| TOPIC_BYTES + name.len()).sum();
         ENTRY_BYTES + self.principal.len() + names + self.pattern.as_ref().map_or(0, String::len)
+    }
+
+    /// Its size in an answer, roughly.
+    pub fn described_bytes(&self) -> usize {
+        self.names.iter().chain(&self.pattern).map(|text| LENGTH_BYTES + text.len()).sum()
     }
 
     fn refresh_interval(&self) -> Duration {

@@ -131,6 +131,17 @@ fn a_topic_can_grow_and_be_deleted_but_an_outage_changes_nothing() {
 }
 
 #[test]
+fn a_shared_subscription_counts_for_each_member() {
+    let mut script = Script::default();
+    let pattern = "a".repeat(30_000);
+    for member in ["x", "y", "z"] {
+        script.send(&Heartbeat { pattern: Some(pattern.clone()), ..joining(member) }).unwrap();
+    }
+    assert!(script.group.bytes() > 3 * pattern.len());
+    assert_eq!(Group::restore(script.group.store(), script.now).bytes(), script.group.bytes());
+}
+
+#[test]
 fn only_an_empty_group_changes_its_protocol() {
     let classic = |script: &mut Script| {
         script.group.join(join("c", true, &["range"], b""), UNLIMITED, script.now).map(drop)
