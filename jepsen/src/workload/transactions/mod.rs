@@ -133,7 +133,7 @@ impl TransactionsLoad {
     pub(super) async fn stop(mut self) -> Result<()> {
         self.scene.is_ending.store(true, Ordering::Relaxed);
         self.feeder.join_next().await.expect("it was spawned").context("the feeder panicked")??;
-        let drained = self.insist("the last input", async || self.check_drained().await).await;
+        let drained = self.drain().await;
         let failed = self.clients.try_join_next();
         self.clients.shutdown().await;
         let mut evidence = self.scene.evidence.lock().clone();
@@ -153,19 +153,32 @@ impl TransactionsLoad {
         Ok(())
     }
 
-    async fn check_drained(&self) -> Result<()> {
+    /// Waits until both groups have committed all input. A busy machine may take long, so only a lag
+    /// that stops shrinking is a stall.
+    async fn drain(&self) -> Result<()> {
+        let mut before = u64::MAX;
+        while before > 0 {
+            let shrunk = async || {
+                let lag = self.lag().await?;
+                ensure!(lag < before, "the groups stay {lag} records behind");
+                Ok(lag)
+            };
+            let lag = self.insist("the last input", shrunk).await?;
+            before = lag;
+        }
+        Ok(())
+    }
+
+    /// The inputs that are not committed, added up over both groups.
+    async fn lag(&self) -> Result<u64> {
+        let mut lag = 0;
         for partition in 0..PARTITIONS {
             let end = self.scene.end_of(&log_name(INPUT, partition)).await?;
             for group in Protocol::ALL {
-                let offset = self.scene.committed(group, partition).await?;
-                let name = group.name();
-                ensure!(
-                    offset == end,
-                    "the {name} group is at {offset} of {end} in partition {partition}"
-                );
+                lag += end.saturating_sub(self.scene.committed(group, partition).await?);
             }
         }
-        Ok(())
+        Ok(lag)
     }
 
     /// Gives the gateways time to delete the cursors of transactions, and returns those that stay.
