@@ -83,7 +83,7 @@ fn every_mistake_with_tickets_has_a_counterexample() {
     }
 }
 
-/// Two gateways publish two transactions, and one of them crashes.
+/// Two gateways publish two transactions, one of them crashes, and another producer appends.
 const PUBLISHING: Transactions = Transactions {
     mistake: transactions::Mistake::None,
     transactions: 2,
@@ -91,25 +91,21 @@ const PUBLISHING: Transactions = Transactions {
     crashes: 1,
     reconnects: false,
     successor: false,
-    other_writer: false,
+    other_writer: true,
 };
 
 /// A request arrives late, and a successor takes over.
-const HANDOVER: Transactions =
-    Transactions { gateways: 1, reconnects: true, successor: true, ..PUBLISHING };
-
-/// All of that together, with one transaction.
-const EVERYTHING: Transactions = Transactions {
-    transactions: 1,
+const HANDOVER: Transactions = Transactions {
+    gateways: 1,
     reconnects: true,
     successor: true,
-    other_writer: true,
+    other_writer: false,
     ..PUBLISHING
 };
 
 #[test]
 fn transactions_take_effect_once_or_not_at_all() {
-    for bounds in [PUBLISHING, HANDOVER, EVERYTHING] {
+    for bounds in [PUBLISHING, HANDOVER] {
         let done = bounds.checker().spawn_bfs().join();
         println!("{bounds:?}: {} states", done.unique_state_count());
         assert!(done.unique_state_count() > 1_000, "the search reached many states");
