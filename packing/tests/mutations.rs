@@ -9,7 +9,7 @@ use std::{env, fs::File, io::Write};
 use quorate_packing::{Packing, kafka::*};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use crate::batches::*;
+use crate::batches::{compress, *};
 
 fn setting(name: &str, default: u64) -> u64 {
     env::var(name).map_or(default, |value| value.parse().expect("a number"))

@@ -1,6 +1,6 @@
 use quorate_packing::{MAX_PLAIN_BYTES, Packing, UnpackError, kafka::*, pack};
 
-use crate::batches::*;
+use crate::batches::{compress, *};
 
 fn assert_irregular(batch: &[u8], words: &str) {
     let error = unpack(Packing::Kafka, batch, PLAIN.len()).unwrap_err();
