@@ -203,8 +203,12 @@ pub async fn before_switch(
         return Ok(report);
     };
     let what = format!("this site can't take over, and nothing was changed: {}", first.what);
-    let fix = first.fix.join("; ");
-    Err(Failure::refused(what).advise(format!("fix that with `{fix}`, or add --skip-checks")))
+    let advice = if first.fix.is_empty() {
+        "fix that and repeat this command, or add --skip-checks".to_owned()
+    } else {
+        format!("fix that with `{}`, or add --skip-checks", first.fix.join("; "))
+    };
+    Err(Failure::refused(what).advise(advice))
 }
 
 /// The checks in the preview of a promotion. They don't delay the promotion itself.

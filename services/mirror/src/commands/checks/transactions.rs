@@ -43,7 +43,7 @@ impl Checks<'_> {
                     "unfinished Kafka transactions can't move to another site: {ids}. Stop their \
                      producers, and let the transactions end"
                 );
-                report.fail(what).fix(self.link_command("switch"));
+                report.fail(what);
             }
             None if source.logs.values().flat_map(groups_of).next().is_some() => {
                 let what = format!(
