@@ -41,6 +41,15 @@ impl Patterns {
         self.parsed().any(|logs| logs.contain(log))
     }
 
+    /// Whether an export with these patterns has the log. A topic's pattern passes over a log that is
+    /// merely named like one of its partitions.
+    pub(super) fn select(&self, log: &str, is_partition: bool) -> bool {
+        self.parsed().any(|logs| match &logs {
+            Logs::Topic(first) if !is_partition => **first == *log,
+            logs => logs.contain(log),
+        })
+    }
+
     fn parsed(&self) -> impl Iterator<Item = Logs> {
         self.0
             .iter()

@@ -5,6 +5,7 @@ use super::scope::{self, Patterns};
 use crate::{
     access::Permission,
     apply::{Applied, Context, Done, Session},
+    attributes,
     codec::{Input, Malformed, Output, put_text, put_varint},
     command::{Kinds, Replicated, answer},
     cursor::{self, CursorName},
@@ -52,8 +53,9 @@ impl HoldNewLogs {
         })
     }
 
-    fn covers(&self, log: &str) -> bool {
-        (self.scope.is_empty() || self.scope.contain(log)) && !self.excluded.contain(log)
+    fn covers(&self, log: &str, is_partition: bool) -> bool {
+        let is_selected = self.scope.is_empty() || self.scope.select(log, is_partition);
+        is_selected && !self.excluded.contain(log)
     }
 }
 
@@ -142,8 +144,9 @@ fn covering<V: View>(
     if log.retained.is_none() || !session.has(FormatLevel::SAFEGUARDS) {
         return Ok(Vec::new());
     }
+    let is_partition = attributes::is_partition(session, log)?;
     let newest_first = load(session)?.into_iter().rev();
-    Ok(newest_first.filter(|hold| hold.covers(name.as_str())).collect())
+    Ok(newest_first.filter(|hold| hold.covers(name.as_str(), is_partition)).collect())
 }
 
 /// The first offset that was appended at `time` or later, or else the end of the log.

@@ -185,10 +185,10 @@ impl Replicated for CreateLog {
         }
         if self.retention.is_some() {
             retention::apply::apply_to(session, name, &mut log, self.retention)?;
-            archive::standing::hold_new_log(session, &self.name, &log)?;
         }
         let first = self.attributes.clone().map(|attributes| Versioned { version: 1, attributes });
         attributes::store(session, &mut log, first.as_ref())?;
+        archive::standing::hold_new_log(session, &self.name, &log)?;
         session.group.logs += 1;
         assert!(session.group.logs <= MAX_LOGS_PER_GROUP, "a group stays within its limit of logs");
         session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
