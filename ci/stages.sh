@@ -8,8 +8,8 @@
 source "$ROOT/ci/rust-tests.sh"
 
 # The quickest failure first.
-SHORT=(format scripts python-lints alerts lints build rust go python typescript conformance kafka manual faults
-  simulation)
+SHORT=(format scripts workflows licences python-lints alerts lints build rust go python typescript conformance kafka
+  manual faults simulation)
 LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
   basic-faults installed archive sites recovery swarm
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades dist install)
@@ -19,8 +19,8 @@ BLOCKING=(format lints build)
 # These lanes run side by side. The first two mostly wait, and the simulation takes the processor time that they leave.
 LANES=(faults 'go python typescript conformance kafka manual' simulation)
 
-# Skips that no machine can avoid.
-DECLARED_SKIPS=()
+# Skips that a bare machine can't avoid: Debian has no package of these programs.
+DECLARED_SKIPS=(actionlint cargo-deny)
 
 # Filters for the Rust tests that run in the long tier. Each test takes half a minute or more.
 LONG_TESTS=(
@@ -88,7 +88,8 @@ stage_format() {
 
 stage_scripts() {
   if apt_install shellcheck:shellcheck; then
-    shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,rust-tests}.sh ci/test-deps/check.sh \
+    shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,licences,rust-tests}.sh ci/test-deps/check.sh \
+      deploy/package.sh client/python/wheels.sh \
       ci/tests/*.sh cluster/{prebuilt,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
@@ -96,6 +97,14 @@ stage_scripts() {
   local script
   for script in ci/tests/*.sh; do [[ ! -x $script ]] || "$script"; done
 }
+
+stage_workflows() {
+  use_tool actionlint || { skipped actionlint "it is not installed, and $WHY_NOT_PREBUILT"; return; }
+  actionlint .github/workflows/*.yml
+  good "the workflows are valid"
+}
+
+stage_licences() { ci/licences.sh "${WORKSPACES[@]}"; }
 
 stage_python_lints() { client/python/lint.sh; }
 

@@ -1,4 +1,5 @@
-# Prebuilt libraries and tools from conda-forge; sourced by lib.sh. Everything works without them, but more slowly.
+# Prebuilt libraries and tools from conda-forge; sourced by lib.sh. Without them, builds are slower and a few
+# checks are skipped.
 # shellcheck shell=bash
 
 PREBUILT_LIST=$ROOT/cluster/prebuilt.txt
@@ -44,6 +45,12 @@ install_prebuilt() {
       "QUORATE_PREBUILT=no builds without it"
   done <<<"$2"
   echo "$2" >"$1/installed"
+}
+
+# use_tool PROGRAM: puts the prebuilt program on the PATH. Where there is none, the machine's own will do.
+use_tool() {
+  if prebuilt "$1"; then PATH=$PREBUILT_DIR/$1/bin:$PATH; fi
+  command -v "$1" >/dev/null
 }
 
 # Makes cargo link the prebuilt RocksDB where that is possible. Such a node runs only while $PREBUILT_DIR exists, so

@@ -17,8 +17,8 @@ chart; without one, all are made.
   --out DIR      put the packages there
   --fast         compress less, for tests
 
-That needs Debian or Ubuntu, and for the image the packages umoci and skopeo. The packages run on this release and
-later ones.
+That needs Debian or Ubuntu with cargo and python3, and for the image the packages umoci and skopeo. The packages run
+on this release and later ones. Their licence texts come from this checkout's Cargo.lock, also with --bin-dir.
 TEXT
 }
 
@@ -86,6 +86,14 @@ stage_programs() {
   done
 }
 
+stage_licences() {
+  need_cargo
+  apt_install python3:python3 || die "collecting the licence texts needs python3" "sudo apt-get install python3"
+  install -Dm644 -t "$stage/licences" "$ROOT/LICENSE"
+  "$ROOT/deploy/licences/texts.py" "$ROOT/Cargo.toml" quorate-raft-node quorate-cluster \
+    >"$stage/licences/LICENSES-THIRD-PARTY.txt"
+}
+
 completions() {
   install -d "$1/bash-completion/completions" "$1/zsh/vendor-completions" "$1/fish/vendor_completions.d"
   "$BIN_DIR/quorate" completions bash >"$1/bash-completion/completions/quorate"
@@ -134,7 +142,7 @@ make_debian() {
 # debian_unit ROOT NAME
 debian_unit() {
   install -d "$1/usr/lib/systemd/system"
-  sed 's:/usr/local/bin/:/usr/bin/:' "$ROOT/deploy/systemd/$2" >"$1/usr/lib/systemd/system/$2"
+  sed 's:/usr/local/bin/:/usr/bin/:g' "$ROOT/deploy/systemd/$2" >"$1/usr/lib/systemd/system/$2"
 }
 
 # debian_package NAME: packs $stage/debian/NAME with the control files of this name.
@@ -145,6 +153,7 @@ debian_package() {
   # Only programs that were not built for packages need it.
   [[ $name == quorate ]] || ! needs libstdc++ || libraries+=", libstdc++6"
   install -Dm644 "$PACKAGES/debian/copyright" "$root/usr/share/doc/$name/copyright"
+  install -m644 -t "$root/usr/share/doc/$name" "$stage/licences/LICENSES-THIRD-PARTY.txt"
   gzip -9n <"$ROOT/docs/CHANGELOG.md" >"$root/usr/share/doc/$name/changelog.gz"
   install -d "$root/DEBIAN"
   (cd "$root" && find etc usr -type f -exec md5sum {} + 2>/dev/null | sort -k 2 >DEBIAN/md5sums) || true
@@ -171,7 +180,7 @@ make_tarball() {
   install -Dm644 -t "$root/observe" "$ROOT"/deploy/observe/{quorate.rules.yml,grafana.json}
   install -Dm644 -t "$root/compose" "$PACKAGES"/compose/*
   sed -i 's:\.\./\.\./observe/:../observe/:' "$root/compose/compose.yaml"
-  install -m644 -t "$root" "$ROOT/LICENSE"
+  install -m644 -t "$root" "$stage/licences/"*
   rm -f "$out"/quorate-*-linux-*.tar.gz
   archive "$stage/tarball" "$name" | gzip -n$level >"$out/$name.tar.gz"
 }
@@ -184,7 +193,7 @@ make_chart() {
   archive "$stage/chart" quorate | gzip -n$level >"$out/quorate-chart-$VERSION.tgz"
 }
 
-make_image() { "$PACKAGES/image/build.sh" "$VERSION" "$stage/bin" "$out" "$level"; }
+make_image() { "$PACKAGES/image/build.sh" "$VERSION" "$stage/bin" "$stage/licences" "$out" "$level"; }
 
 # ---- all of it ----------------------------------------------------------------------------------
 
@@ -203,6 +212,7 @@ out=$(cd "$out" && pwd -P)
 title "Packages of Quorate $VERSION, for glibc $(glibc) and later"
 ! needs libstdc++ || warn "these programs need the system's C++ library: good for tests, not for a release"
 stage_programs
+[[ ${parts[*]} == chart ]] || stage_licences
 for part in "${parts[@]}"; do
   "make_$part"
   good "$part"

@@ -9,7 +9,7 @@ trap 'rm -rf "$cache"' EXIT
 
 types() { MYPYPATH=${MYPYPATH:+$MYPYPATH:}$ROOT/local mypy --config-file "$settings" --cache-dir "$cache" "$@"; }
 
-scripts=(../../ci/manual.py ../../ci/observe/page ../../deploy/packages/check ../../local/launcher.py)
+scripts=(../../ci/manual.py ../../ci/observe/page ../../deploy/{licences,packages/check} ../../local/launcher.py)
 kafka=../../services/kafka/clients
 ruff format --no-cache --config "$settings" --check . ../conformance ../bench "$kafka" "${scripts[@]}" ../../cluster/manual.py
 ruff check --no-cache --config "$settings" --quiet . ../conformance ../bench "$kafka" "${scripts[@]}" ../../cluster/manual.py

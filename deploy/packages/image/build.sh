@@ -5,8 +5,8 @@ set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../../cluster/lib.sh"
 
-(($# == 4)) || die "deploy/package.sh calls this" "deploy/package.sh image"
-version=$1 programs=$2 out=$3 level=$4
+(($# == 5)) || die "deploy/package.sh calls this" "deploy/package.sh image"
+version=$1 programs=$2 licences=$3 out=$4 level=$5
 # An id that a host is unlikely to use for another user.
 USER_ID=10001
 
@@ -17,6 +17,9 @@ mkdir -p "$root" "$work/packages"
 
 # base-files first: it has the links between /lib and /usr/lib where a release has them.
 packages=(base-files libc6 libgcc-s1 ca-certificates)
+# It has the licence of GCC's libraries, and nothing else.
+packages+=("$(dpkg-query --show --showformat '${Depends}' "libgcc-s1:$(dpkg --print-architecture)" |
+  grep -oE 'gcc-[0-9]+-base')")
 ! readelf -d "$programs/quorate-node" | grep -F '[libstdc++' >/dev/null || packages+=(libstdc++6)
 (cd "$work/packages" && apt-get download -qq "${packages[@]}" 2>&1) >"$work/log" ||
   { cat "$work/log" >&2; die "these Debian packages can't be downloaded: ${packages[*]}" "apt-get update"; }
@@ -32,9 +35,12 @@ mkdir -p "$root/etc/ssl/certs"
 awk 1 "$root"/usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
 rm -r "$root"/usr/share/ca-certificates "$root"/usr/sbin/update-ca-certificates
 # Character sets and translations, which the programs don't use.
-rm -rf "$root"/usr/share/{doc,locale,man,lintian,gdb} "$root"/{,usr/}lib/*/{gconv,audit}
+rm -rf "$root"/usr/share/{locale,man,lintian,gdb} "$root"/{,usr/}lib/*/{gconv,audit}
+# Of the documentation, only the licences stay.
+find "$root/usr/share/doc" -mindepth 2 -maxdepth 2 ! -name copyright -exec rm -r {} +
 
 install -Dt "$root/usr/bin" "$programs"/*
+install -Dm644 -t "$root/usr/share/doc/quorate" "$licences"/*
 echo "root:x:0:0::/root:/sbin/nologin
 quorate:x:$USER_ID:$USER_ID::/var/lib/quorate:/sbin/nologin" >"$root/etc/passwd"
 echo "root:x:0:
