@@ -6,93 +6,55 @@ with a claim, and archived reads
 """
 
 import json
-import os
 import pathlib
-import re
 import shutil
 import sys
 from typing import Any
 
 import yaml
-from containers import Container, Network, network, run, wait_for
+from authority import Authority
+from containers import Network, network, wait_for
+from pod import Document, Files, Pod
 
-Document = dict[str, Any]
 ANN = ("quorate", "--certificate", "/var/lib/quorate/ann.crt", "--key", "/var/lib/quorate/ann.key")
 
 
-class Pod(Container):
-    def __init__(self, network: Network, owner: Document, name: str, host_name: str) -> None:
-        super().__init__(network, name, host_name)
-        spec = owner["spec"]["template"]["spec"]
-        security = spec["securityContext"]
-        [self.container] = spec["containers"]
-        self.ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}
-        self.config["process"]["user"] = {"uid": security["runAsUser"], "gid": security["runAsGroup"]}
-        self.configure(self.container.get("command"), self.container.get("args", []), self._environment())
-        volumes = {volume["name"]: volume for volume in spec.get("volumes", [])}
-        group = security.get("fsGroup", 0)
-        for mount in self.container.get("volumeMounts", []):
-            source = volumes.get(mount["name"], {})
-            claim = source.get("persistentVolumeClaim")
-            volume = network.dir / claim["claimName"] if claim else self.dir / mount["name"]
-            volume.mkdir(exist_ok=True)
-            os.chown(volume, 0, group)
-            if secret := source.get("secret"):
-                copy_secret(network.dir / secret["secretName"], secret, volume, group)
-            else:
-                volume.chmod(0o2770)
-            self.mount(mount["mountPath"], volume, "ro" if mount.get("readOnly") else "rw")
+class Manifest:
+    """The objects that pods refer to: the manifest's config maps, and a folder for each secret and claim."""
 
-    def _environment(self) -> dict[str, str]:
-        """As Kubernetes makes it: a variable can refer to those before it."""
-        values: dict[str, str] = {}
-        for variable in self.container["env"]:
-            if "valueFrom" in variable:
-                assert variable["valueFrom"] == {"fieldRef": {"fieldPath": "metadata.name"}}, variable
-                value = self.name
-            else:
-                value = re.sub(r"\$\((\w+)\)", lambda found: values[found[1]], variable["value"])
-            values[variable["name"]] = value
-        return values
+    def __init__(self, documents: list[Document], dir: pathlib.Path) -> None:
+        self.dir = dir
+        self.config_maps = by_name(documents, "ConfigMap")
 
-    def lose_volume(self) -> None:
-        self.stop("KILL")
-        for entry in (self.dir / "data").iterdir():
-            shutil.rmtree(entry)
+    def secret(self, name: str) -> Files:
+        return {file.name: file.read_bytes() for file in (self.dir / name).iterdir()}
 
-    def voters(self) -> set[int]:
-        members = json.loads(self.execute("quorate", "member", "list", "--output", "json"))["members"]
-        return {member["node"] for member in members if member["voter"]}
+    def config_map(self, name: str) -> dict[str, str]:
+        return dict(self.config_maps[name]["data"])
 
-    def probe(self, name: str) -> int | None:
-        """The status that one of the container's probes gets."""
-        get = self.container[name]["httpGet"]
-        return self.request(self.ports[get["port"]], "GET", get["path"], tls=get["scheme"] == "HTTPS")[0]
+    def claim(self, name: str) -> pathlib.Path:
+        return self.dir / name
 
 
-def copy_secret(source: pathlib.Path, secret: Document, volume: pathlib.Path, group: int) -> None:
-    everything = [{"key": file.name, "path": file.name} for file in source.iterdir()]
-    for item in secret.get("items", everything):
-        file = volume / item["path"]
-        shutil.copyfile(source / item["key"], file)
-        os.chown(file, 0, group)
-        file.chmod(secret.get("defaultMode", 0o644))
+def by_name(documents: list[Document], kind: str) -> dict[str, Document]:
+    return {document["metadata"]["name"]: document for document in documents if document["kind"] == kind}
 
 
-def issue_certificates(dir: pathlib.Path, nodes: str) -> None:
-    """Makes the secret `certificates` as cert-manager would, and the certificate of the administrator `ann`."""
+def create_pod(net: Network, objects: Manifest, owner: Document, name: str, host_name: str) -> Pod:
+    template = owner["spec"]["template"]
+    document = {"metadata": template["metadata"] | {"name": name}, "spec": template["spec"]}
+    return Pod(net, document, objects, name=name, host_name=host_name)
 
-    def issue(name: str, subject: str, *options: str) -> None:
-        key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-keyout", f"{dir}/{name}.key")
-        run("openssl", "req", "-x509", *key, "-out", f"{dir}/{name}.crt", "-subj", f"/CN={subject}", *options)
 
-    (dir / "certificates").mkdir()
-    issue("ca", "authority")
-    shutil.copy(dir / "ca.crt", dir / "certificates")
-    leaf = ("-CA", f"{dir}/ca.crt", "-CAkey", f"{dir}/ca.key", "-addext", "basicConstraints=critical,CA:FALSE")
-    names, usage = f"subjectAltName=DNS:{nodes}", "extendedKeyUsage=serverAuth,clientAuth"
-    issue("certificates/tls", "nodes", *leaf, "-addext", names, "-addext", usage)
-    issue("ann", "ann", *leaf, "-addext", "extendedKeyUsage=clientAuth")
+def lose_volume(node: Pod) -> None:
+    node.stop("KILL")
+    for entry in (node.dir / "data").iterdir():
+        shutil.rmtree(entry)
+
+
+def voters(node: Pod) -> set[int]:
+    members = json.loads(node.execute("quorate", "member", "list", "--output", "json"))["members"]
+    return {member["node"] for member in members if member["voter"]}
 
 
 def check_selectors(documents: list[Document], workloads: list[Document]) -> None:
@@ -132,22 +94,22 @@ def use_open_cluster(pods: list[Pod], gateway: Pod, port: int) -> None:
     pods[1].execute("quorate", "append", "orders", input="first order\n")
     assert pods[2].execute("quorate", "read", "orders") == "first order\n"
     wait_for("all nodes answer the command line", lambda: "did not answer" not in pods[2].execute("quorate", "status"))
-    wait_for("all pods vote", lambda: len(pods[1].voters()) == len(pods))
+    wait_for("all pods vote", lambda: len(voters(pods[1])) == len(pods))
 
     # The first pod created the cluster, and must not create another one.
-    before = pods[1].voters()
-    pods[0].lose_volume()
+    before = voters(pods[1])
+    lose_volume(pods[0])
     pods[0].start()
     wait_for("the gateway appends without that pod", lambda: gateway.append_over_http(port, "second order")[0] == 200)
     wait_for("a pod that has lost its volume is ready again", lambda: pods[0].probe("readinessProbe") == 200)
-    wait_for("it votes under a new id, in place of its old one", lambda: len(pods[1].voters() ^ before) == 2)
+    wait_for("it votes under a new id, in place of its old one", lambda: len(voters(pods[1]) ^ before) == 2)
     own = pods[0].execute("quorate", "read", "orders", "--node", "http://127.0.0.1:7101")
     assert own == "first order\nsecond order\n", own
 
 
-def use_secured_cluster(pods: list[Pod], gateway: Pod, port: int, certificates: pathlib.Path) -> None:
-    for name in ("ann.crt", "ann.key"):
-        shutil.copyfile(certificates / name, pods[0].dir / "data" / name)
+def use_secured_cluster(pods: list[Pod], gateway: Pod, port: int, ann: pathlib.Path) -> None:
+    for suffix in ("crt", "key"):
+        shutil.copyfile(ann / f"tls.{suffix}", pods[0].dir / "data" / f"ann.{suffix}")
     pods[0].execute(*ANN, "log", "create", "orders")
     pods[0].execute(*ANN, "access", "add", "shop", "--allow", "append:orders")
     token = pods[0].execute(*ANN, "access", "token", "shop").strip()
@@ -159,7 +121,7 @@ def use_secured_cluster(pods: list[Pod], gateway: Pod, port: int, certificates: 
     status, problem = gateway.request(port, "DELETE", "/v1/logs/orders", headers={"Authorization": f"Bearer {token}"})
     assert status == 403, (status, problem)
     assert pods[0].execute(*ANN, "read", "orders") == "an order\n"
-    files = [file.name for file in (gateway.dir / "tls").iterdir()]
+    files = [file.name for file in (gateway.dir / "tls/..data").iterdir()]
     assert files == ["ca.crt"], f"the gateway can read {files}"
 
 
@@ -196,29 +158,32 @@ def use_archive(node: Pod, quorate: tuple[str, ...], archiver: Pod) -> None:
 def main(mode: str, manifest: pathlib.Path, bundle: pathlib.Path) -> None:
     documents = [document for document in yaml.safe_load_all(manifest.read_text()) if document]
     [stateful_set] = [document for document in documents if document["kind"] == "StatefulSet"]
-    deployments = {document["metadata"]["name"]: document for document in documents if document["kind"] == "Deployment"}
-    services = {document["metadata"]["name"]: document for document in documents if document["kind"] == "Service"}
+    deployments = by_name(documents, "Deployment")
+    services = by_name(documents, "Service")
     assert stateful_set["spec"]["serviceName"] in services
-    check_selectors(documents, [stateful_set, *deployments.values()])
+    selecting = [document for document in documents if document["kind"] not in ("ConfigMap", "Job", "ServiceAccount")]
+    check_selectors(selecting, [stateful_set, *deployments.values()])
 
     with network(bundle) as net:
         domain = f"{stateful_set['spec']['serviceName']}.default.svc"
-        issue_certificates(net.dir, f"*.{domain}")
+        objects = Manifest(documents, net.dir)
+        authority = Authority(net.dir)
+        authority.issue("certificates", f"DNS:*.{domain}")
         names = [f"{stateful_set['metadata']['name']}-{n}" for n in range(stateful_set["spec"]["replicas"])]
-        pods = [Pod(net, stateful_set, name, f"{name}.{domain}") for name in names]
+        pods = [create_pod(net, objects, stateful_set, name, f"{name}.{domain}") for name in names]
         name = "quorate-gateway"
-        gateway = Pod(net, deployments[name], name, f"{name}.default.svc")
+        gateway = create_pod(net, objects, deployments[name], name, f"{name}.default.svc")
         [service_port] = services[name]["spec"]["ports"]
         port = gateway.ports[service_port["targetPort"]]
 
         start(pods, gateway)
         if mode == "secured":
-            use_secured_cluster(pods, gateway, port, net.dir)
+            use_secured_cluster(pods, gateway, port, authority.issue("ann"))
             create_archiver_token(pods[0], net.dir / "archiver-token")
         else:
             use_open_cluster(pods, gateway, port)
         name = "quorate-archiver"
-        archiver = Pod(net, deployments[name], name, name)
+        archiver = create_pod(net, objects, deployments[name], name, name)
         use_archive(pods[0], ANN if mode == "secured" else ("quorate",), archiver)
         codes = [pod.stop() for pod in (archiver, gateway, *pods)]
         assert set(codes) == {0}, f"exit codes: {codes}"
