@@ -25,6 +25,7 @@ DECLARED_SKIPS=(actionlint cargo-deny)
 # Filters for the Rust tests that run in the long tier. Each test takes half a minute or more.
 LONG_TESTS=(
   commands::a_comparison
+  credentials::year::
   join::what_is_refused_says_what_to_do
   kill_points::death_at_every_step
   large::a_million_operations
@@ -204,6 +205,8 @@ stage_rustdoc() {
 }
 
 stage_long_rust() {
+  # Without it, the test that shifts the clock reports its skip.
+  apt_install faketime:faketime || true
   build_tests
   local code=0
   run_tests --tests -- "${LONG_TESTS[@]}" || code=$?

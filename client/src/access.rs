@@ -7,8 +7,9 @@ use quorate_proto::admin::v1 as wire;
 use sha2::{Digest, Sha256};
 
 pub use quorate_proto::admin::v1::{
-    CallerRules, ChangeAccessRequest, ChangeAccessResponse, ExplainAccessResponse,
-    GetAccessResponse, Principal, Rule as AccessRule, Token as TokenHash, WhoAmIResponse,
+    CallerRules, CertificateRevocation, ChangeAccessRequest, ChangeAccessResponse,
+    ExplainAccessResponse, GetAccessResponse, Principal, Rule as AccessRule, Token as TokenHash,
+    WhoAmIResponse,
 };
 
 use crate::{

@@ -158,8 +158,9 @@ mod transport;
 mod waiting;
 
 pub use access::{
-    AccessRule, AccessToken, CallerRules, ChangeAccessRequest, ChangeAccessResponse,
-    ExplainAccessResponse, GetAccessResponse, Principal, TokenHash, WhoAmIResponse,
+    AccessRule, AccessToken, CallerRules, CertificateRevocation, ChangeAccessRequest,
+    ChangeAccessResponse, ExplainAccessResponse, GetAccessResponse, Principal, TokenHash,
+    WhoAmIResponse,
 };
 pub use admin::{
     Admin, BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse,

@@ -13,6 +13,7 @@ use quorate_proto::v1::{self as wire, append_stream_response::Result as Answer};
 use quorate_tls::{
     connector::{Connector, Settings as TlsSettings},
     material::Files,
+    presented::Presented,
     renewal::{Found, Renewal},
     session::{self, Oldest, Protocol, Wanted},
 };
@@ -39,6 +40,7 @@ pub(crate) struct Settings {
     pub(crate) own: Option<(PathBuf, PathBuf)>,
     pub(crate) token: Option<TokenSource>,
     pub(crate) acting_for: Option<String>,
+    pub(crate) acting_for_certificate: Option<Presented>,
 }
 
 #[derive(Clone)]
@@ -53,6 +55,7 @@ pub(crate) struct Security {
     tls: Option<TlsSettings>,
     token: Option<Token>,
     acting_for: Option<HeaderValue>,
+    acting_for_certificate: Option<HeaderValue>,
 }
 
 impl fmt::Debug for Security {
@@ -73,6 +76,7 @@ impl Settings {
             own: credentials.own.clone(),
             token: credentials.token.clone(),
             acting_for: first.acting_for.clone().or_else(|| self.acting_for.clone()),
+            acting_for_certificate: first.acting_for_certificate.or(self.acting_for_certificate),
         }
     }
 
@@ -100,7 +104,10 @@ impl Settings {
             HeaderValue::from_str(name)
                 .map_err(|_| Error::invalid(format!("{name:?} is not the name of a principal")))
         });
-        Ok(Security { tls, token, acting_for: acting_for.transpose()? })
+        let acting_for_certificate = self.acting_for_certificate.map(|certificate| {
+            HeaderValue::from_str(&certificate.to_string()).expect("it has no special characters")
+        });
+        Ok(Security { tls, token, acting_for: acting_for.transpose()?, acting_for_certificate })
     }
 }
 
@@ -150,7 +157,11 @@ impl Security {
     /// [`Invalid`](ErrorKind::Invalid) if others could read it on the way, or if its file was
     /// damaged since the client was created.
     pub(crate) fn show(&self, to: &Endpoint) -> Result<Shown> {
-        let shown = Shown { acting_for: self.acting_for.clone(), ..Shown::default() };
+        let shown = Shown {
+            acting_for: self.acting_for.clone(),
+            acting_for_certificate: self.acting_for_certificate.clone(),
+            ..Shown::default()
+        };
         let Some(token) = &self.token else { return Ok(shown) };
         may_carry_a_token(to)?;
         Ok(Shown { header: Some(token.current(LOOK_EVERY)?), token: Some(token.clone()), ..shown })
@@ -180,6 +191,7 @@ pub(crate) struct Shown {
     pub(crate) header: Option<HeaderValue>,
     token: Option<Token>,
     acting_for: Option<HeaderValue>,
+    acting_for_certificate: Option<HeaderValue>,
 }
 
 impl Shown {
@@ -190,6 +202,9 @@ impl Shown {
         }
         if let Some(name) = &self.acting_for {
             headers.insert(quorate_proto::ACTING_FOR, name.clone());
+        }
+        if let Some(certificate) = &self.acting_for_certificate {
+            headers.insert(quorate_proto::ACTING_FOR_CERTIFICATE, certificate.clone());
         }
     }
 

@@ -463,6 +463,35 @@ groups:
             Renew the certificate now and copy both files to the node, which reloads them automatically.
             See docs/security.md#renewing.
 
+      - alert: QuorateCredentialExpires
+        expr: min by (cluster, kind) (quorate_credential_valid_seconds) > 0
+        for: 10m
+        labels: {severity: warn}
+        annotations:
+          summary: A {{ $labels.kind }} in use expires in {{ $value | humanizeDuration }}
+          description: >-
+            After that, the program that uses it is refused. `quorate status` names it, and prints the commands
+            that replace it. See docs/rotation.md#alarms.
+
+      - alert: QuorateCredentialExpiresNow
+        expr: min by (cluster, kind) (quorate_credential_valid_seconds) > 0 < 2 * 86400
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: A {{ $labels.kind }} in use expires within two days
+          description: >-
+            After that, the program that uses it is refused. `quorate status` names it, and prints the commands
+            that replace it. See docs/rotation.md#alarms.
+
+      - alert: QuorateCredentialExpired
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="credential_expired"}[5m])) == 1
+        labels: {severity: page}
+        annotations:
+          summary: A program is refused because its token or certificate has expired
+          description: >-
+            `quorate status` names it while the program keeps trying, and the node's log does so afterwards.
+            See docs/rotation.md#alarms.
+
       - alert: QuorateNodesNotTrusted
         expr: increase(quorate_tls_handshakes_failed_total{port="peer"}[2m]) > 0
         for: 10m

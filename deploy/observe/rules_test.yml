@@ -356,6 +356,28 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateCertificateExpires",alertstate="firing",instance="b",severity="warn"}', value: 1}
           - {labels: 'ALERTS{alertname="QuorateCertificateExpiresNow",alertstate="firing",instance="b",severity="page"}', value: 1}
 
+  - name: credentials in use that expire
+    interval: 15s
+    input_series:
+      # 20 days; two days and five minutes; a refusal that lasts 45 seconds.
+      - {series: 'quorate_credential_valid_seconds{cluster="c",instance="a",kind="token"}', values: '1728000-15x100'}
+      - {series: 'quorate_credential_valid_seconds{cluster="c",instance="b",kind="certificate"}', values: '173100-15x100'}
+      - {series: 'quorate_alarm{cluster="c",instance="a",name="credential_expired"}', values: '0x7 1x2 0x90'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateCredentialExpired",alertstate="firing",cluster="c",severity="page"}', value: 1}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 14m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateCredentialExpires",alertstate="firing",cluster="c",kind="token",severity="warn"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateCredentialExpires",alertstate="firing",cluster="c",kind="certificate",severity="warn"}', value: 1}
+      - expr: 'ALERTS{alertstate="firing",severity="page"}'
+        eval_time: 17m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateCredentialExpiresNow",alertstate="firing",cluster="c",kind="certificate",severity="page"}', value: 1}
+
   - name: nodes that don't trust each other, and a stranger at the port for clients
     interval: 15s
     input_series:

@@ -68,6 +68,10 @@ pub const BUILD_VERSION: &str =
 /// The header in which a principal with the action `delegate` names the principal that it acts for.
 pub const ACTING_FOR: &str = "quorate-acting-for";
 
+/// The header in which such a principal describes the certificate that its own caller has presented.
+/// `quorate_tls::presented::Presented` defines the text.
+pub const ACTING_FOR_CERTIFICATE: &str = "quorate-acting-for-certificate";
+
 /// A header like `grpc-timeout`, whose time starts when the whole request has arrived.
 pub const TIMEOUT_AFTER_ARRIVAL: &str = "quorate-timeout";
 

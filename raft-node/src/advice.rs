@@ -34,13 +34,18 @@ fn with_address(text: &str, address: &str) -> String {
         match c {
             '"' => is_quoted = !is_quoted,
             '\\' if is_quoted => result.extend(chars.next()),
-            ' ' if !is_quoted && result.ends_with(PROGRAM) && !chars.as_str().starts_with("--") => {
+            ' ' if !is_quoted && result.ends_with(PROGRAM) && needs_address(chars.as_str()) => {
                 result.extend(["--endpoints ", address, " "]);
             }
             _ => {}
         }
     }
     result
+}
+
+/// Whether the command with these words uses a cluster, and names none.
+fn needs_address(words: &str) -> bool {
+    !words.starts_with("--") && !words.starts_with("cert renew ")
 }
 
 /// `text` as one argument for a shell.

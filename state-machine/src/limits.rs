@@ -107,6 +107,9 @@ limits! {
     /// revoking the old one, so several are valid at a time.
     Replicated MAX_TOKENS as "tokens": usize = 8;
 
+    /// Most revoked certificates of one principal. Each is forgotten a week after it has expired.
+    Replicated MAX_REVOKED_CERTIFICATES as "revoked_certificates": usize = 64;
+
     /// Most principals. Every group and every node keeps the whole table.
     Replicated MAX_PRINCIPALS as "principals": usize = 10_000;
 

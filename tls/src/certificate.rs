@@ -9,13 +9,18 @@ use x509_parser::{
     prelude::{FromDer, X509Certificate},
 };
 
-use crate::identity::Identity;
+use crate::{
+    identity::{self, Identity},
+    presented::{CertificateId, Validity, clamped},
+};
 
 /// The fields of a certificate that Quorate uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// SHA-256 of the whole certificate.
     pub fingerprint: [u8; 32],
+    /// What a revocation calls it.
+    pub id: CertificateId,
     /// The subject, as text.
     pub subject: String,
     /// The common name in it, if there is one.
@@ -54,8 +59,15 @@ impl Certificate {
         if !rest.is_empty() {
             return Err(malformed(&"there are bytes after its end"));
         }
+        let signed: &[u8] = parsed.tbs_certificate.as_ref();
+        let digest: [u8; 32] = Sha256::digest(signed).into();
+        let id = CertificateId {
+            digest: *digest.first_chunk().expect("a digest has 32 bytes"),
+            not_after: clamped(parsed.validity().not_after.timestamp()),
+        };
         let mut this = Self {
             fingerprint: Sha256::digest(der).into(),
+            id,
             subject: parsed.subject().to_string(),
             common_name: {
                 let mut names = parsed.subject().iter_common_name();
@@ -85,6 +97,23 @@ impl Certificate {
             }
         }
         Ok(this)
+    }
+
+    /// The principal that it names: a client of the cluster's own authority, or the common name in a
+    /// certificate of another one.
+    #[must_use]
+    pub fn principal(&self) -> Option<&str> {
+        match &self.identity {
+            Some(Identity::Client { name, .. }) => Some(name.as_str()),
+            Some(Identity::Node { .. }) => None,
+            None => self.common_name.as_deref().filter(|name| identity::is_name(name)),
+        }
+    }
+
+    /// When it is valid.
+    #[must_use]
+    pub fn validity(&self) -> Validity {
+        Validity { not_before: clamped(self.not_before), not_after: self.id.not_after }
     }
 
     /// For how long it is still valid; `None`: it has expired.

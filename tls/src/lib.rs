@@ -6,6 +6,7 @@
 //! - `material`: certificate, key and authorities from files, accepted as a whole or not at all.
 //! - `renewal`: the files are read again while the program runs.
 //! - `session`: rustls' settings for both ends of a connection.
+//! - `presented`: a client certificate's id, and when its expiry is announced; `witness`: which one a handshake had.
 //! - `pinned`: connections to a cluster of which only the authority's hash is known.
 //! - `connector` (feature): connections of gRPC clients; `coalesce` sends their small writes together.
 //! - `line` (with `connector`): tells a slow connection from a dead one.
@@ -22,9 +23,11 @@ pub mod identity;
 pub mod line;
 pub mod material;
 pub mod pinned;
+pub mod presented;
 pub mod renewal;
 pub mod session;
 pub mod trust;
+pub mod witness;
 
 pub use rustls::pki_types::{CertificateDer, UnixTime};
 

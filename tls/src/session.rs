@@ -4,16 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use rustls::{
-    ClientConfig, DistinguishedName, Error, ServerConfig, SupportedProtocolVersion,
+    ClientConfig, Error, ServerConfig, SupportedProtocolVersion,
     client::{
         Resumption,
         danger::{ServerCertVerified, ServerCertVerifier},
     },
     pki_types::{CertificateDer, ServerName, UnixTime},
-    server::{
-        NoServerSessionStorage,
-        danger::{ClientCertVerified, ClientCertVerifier},
-    },
+    server::NoServerSessionStorage,
     sign::SingleCertAndKey,
 };
 use uuid::Uuid;
@@ -24,6 +21,7 @@ use crate::{
     material::Material,
     provider,
     trust::{Trust, Usage, is_for},
+    witness::{CallersVerifier, Witness},
 };
 
 /// The methods for handshake signatures, which are the same in all of rustls' verifier traits.
@@ -112,12 +110,37 @@ pub fn server(
     protocol: Protocol,
     oldest: Oldest,
 ) -> Result<ServerConfig, Error> {
+    server_config(material, callers, protocol, oldest, None)
+}
+
+/// Settings of a server for a single connection, and what its handshake will have shown of the caller.
+///
+/// # Errors
+/// As [`server`].
+pub fn witnessed_server(
+    material: &Material,
+    callers: Callers,
+    protocol: Protocol,
+    oldest: Oldest,
+) -> Result<(ServerConfig, Arc<Witness>), Error> {
+    let witness = Arc::new(Witness::default());
+    let config = server_config(material, callers, protocol, oldest, Some(witness.clone()))?;
+    Ok((config, witness))
+}
+
+fn server_config(
+    material: &Material,
+    callers: Callers,
+    protocol: Protocol,
+    oldest: Oldest,
+    witness: Option<Arc<Witness>>,
+) -> Result<ServerConfig, Error> {
     let own = material.own.as_ref();
     let own = own.ok_or_else(|| Error::General("a server needs a certificate".to_owned()))?;
     let builder = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(oldest.versions())?;
     let verifier = |trust: &Arc<Trust>, mandatory, grace| {
-        Arc::new(CallersVerifier { trust: trust.clone(), mandatory, grace })
+        Arc::new(CallersVerifier { trust: trust.clone(), mandatory, grace, witness })
     };
     let client_trust = &material.client_trust;
     let builder = match callers {
@@ -223,36 +246,6 @@ impl ServerCertVerifier for ServerVerifier {
             return Err(rustls::CertificateError::NotValidForName.into());
         }
         Ok(ServerCertVerified::assertion())
-    }
-
-    verify_signatures!();
-}
-
-#[derive(Debug)]
-struct CallersVerifier {
-    trust: Arc<Trust>,
-    mandatory: bool,
-    grace: Duration,
-}
-
-impl ClientCertVerifier for CallersVerifier {
-    fn client_auth_mandatory(&self) -> bool {
-        self.mandatory
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // A client has one certificate to present, and needs no help to choose.
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify((certificate, others), Usage::Client, now, self.grace)?;
-        Ok(ClientCertVerified::assertion())
     }
 
     verify_signatures!();

@@ -11,7 +11,11 @@ use webpki::{
     RevocationCheckDepth, RevocationOptionsBuilder, UnknownStatusPolicy,
 };
 
-use crate::{certificate::Certificate, provider};
+use crate::{
+    certificate::Certificate,
+    presented::{Presented, Validity},
+    provider,
+};
 
 /// What a certificate is presented for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,8 +30,8 @@ pub enum Usage {
 #[derive(Debug, Default)]
 pub struct Trust {
     anchors: Vec<TrustAnchor<'static>>,
-    /// When each of them expires, Unix seconds.
-    ends: Vec<i64>,
+    /// When each of them is valid.
+    validities: Vec<Validity>,
     revoked: Vec<CertRevocationList<'static>>,
 }
 
@@ -40,6 +44,17 @@ pub struct Accepted {
     pub expired: bool,
     /// The earliest expiry in its chain, the authority included; Unix seconds.
     pub ends: i64,
+    /// Of the authority above it that expires first.
+    pub issuer: Validity,
+}
+
+impl Accepted {
+    /// What a server remembers of it.
+    #[must_use]
+    pub fn presented(&self) -> Presented {
+        let not_before = self.certificate.validity().not_before;
+        Presented { id: self.certificate.id, not_before, issuer: self.issuer }
+    }
 }
 
 impl Trust {
@@ -59,7 +74,7 @@ impl Trust {
         });
         Ok(Self {
             anchors: anchors.collect::<Result<_, _>>()?,
-            ends: authorities.iter().map(end_of).collect(),
+            validities: authorities.iter().map(validity_of).collect(),
             revoked: revoked.collect::<Result<_, _>>()?,
         })
     }
@@ -89,10 +104,11 @@ impl Trust {
             Usage::Server => KeyUsage::server_auth(),
             Usage::Client => KeyUsage::client_auth(),
         };
-        let ends = self
+        let issuer = self
             .verify_path((certificate, others), usage, at)
             .map_err(|why| Error::InvalidCertificate(reason(why)))?;
-        Ok(Accepted { ends: ends.min(facts.not_after), certificate: facts, expired })
+        let ends = facts.not_after.min(i64::try_from(issuer.not_after).unwrap_or(i64::MAX));
+        Ok(Accepted { ends, issuer, certificate: facts, expired })
     }
 
     /// An alias of [`Self::verify`].
@@ -109,13 +125,13 @@ impl Trust {
         self.verify(chain, usage, now, grace)
     }
 
-    /// Returns the earliest expiry of the authorities above the certificate.
+    /// Returns the validity of the authority above the certificate that expires first.
     fn verify_path(
         &self,
         (certificate, others): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         usage: KeyUsage,
         at: UnixTime,
-    ) -> Result<i64, webpki::Error> {
+    ) -> Result<Validity, webpki::Error> {
         let (parsed, algorithms) = (
             EndEntityCert::try_from(certificate)?,
             provider().signature_verification_algorithms.all,
@@ -149,15 +165,17 @@ impl Trust {
             }
         }
         // An authority that was renewed with its key may be there twice.
-        let same =
-            self.anchors.iter().zip(&self.ends).filter(|(anchor, _)| *anchor == path.anchor());
-        let anchor = same.map(|(_, end)| *end).max().unwrap_or(i64::MAX);
-        Ok(between().map(|authority| end_of(&authority.der())).fold(anchor, i64::min))
+        let anchors = self.anchors.iter().zip(&self.validities);
+        let same = anchors.filter(|(anchor, _)| *anchor == path.anchor());
+        let end = |validity: &Validity| validity.not_after;
+        let anchor = same.map(|(_, validity)| *validity).max_by_key(end);
+        let issuers = between().map(|authority| validity_of(&authority.der())).chain(anchor);
+        Ok(issuers.min_by_key(end).unwrap_or(Validity::UNLIMITED))
     }
 }
 
-fn end_of(certificate: &CertificateDer<'_>) -> i64 {
-    Certificate::parse(certificate).map_or(i64::MAX, |facts| facts.not_after)
+pub(crate) fn validity_of(certificate: &CertificateDer<'_>) -> Validity {
+    Certificate::parse(certificate).map_or(Validity::UNLIMITED, |facts| facts.validity())
 }
 
 /// A reason in words. rustls prints reasons that it doesn't know with `Debug`.

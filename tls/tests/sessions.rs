@@ -383,3 +383,27 @@ fn the_key_of_a_request_never_leaves_its_owner() {
     let files = all.save("node7", &Issued { certificate, key: request.key });
     assert_eq!(load(&files).unwrap().own.unwrap().certificate.identity, Some(wanted.identity));
 }
+
+#[test]
+fn a_server_refuses_an_expired_certificate_and_learns_of_it_only_from_a_trusted_authority() {
+    let all = Certificates::new();
+    let server = all.node(1, &[]);
+    let now = time::OffsetDateTime::now_utc();
+    let yesterday = now - time::Duration::days(1);
+    let before = Duration::from_secs(UnixTime::now().as_secs() - 2 * 86_400);
+    let stranger = Certificates::new();
+    stranger
+        .write("both.crt", [&all, &stranger].map(|it| it.authority.certificate.as_str()).concat());
+    let oldest = Oldest::Tls13;
+    for (issuer, is_witnessed) in [(&all, true), (&stranger, false)] {
+        let issued = custom(issuer, |params| params.not_after = yesterday);
+        let files = Files { authorities: stranger.path("both.crt"), ..issuer.save("own", &issued) };
+        let own = Material::load(&files, UnixTime::since_unix_epoch(before)).unwrap();
+        let client = session::client(&own, Wanted::AnyNode, Protocol::Http2, oldest).unwrap();
+        let (config, witness) =
+            session::witnessed_server(&server, Callers::MayShow, Protocol::Http2, oldest).unwrap();
+        let refusal = meet(client, config, "a").expect_err("it has expired");
+        assert_eq!(refusal, rustls::CertificateError::Expired.into());
+        assert_eq!((witness.expired().is_some(), witness.accepted()), (is_witnessed, None));
+    }
+}

@@ -249,6 +249,17 @@ impl ClientBuilder {
         self
     }
 
+    /// Names the certificate by which this program has authenticated the principal of [`Self::acting_for`]. Nodes then
+    /// refuse the calls once it is revoked or has expired, and announce its expiry. Releases before 0.9.0 ignore this.
+    #[must_use]
+    pub fn acting_for_certificate(
+        mut self,
+        certificate: quorate_tls::presented::Presented,
+    ) -> Self {
+        self.security.acting_for_certificate = Some(certificate);
+        self
+    }
+
     /// Replaces gRPC by another transport, for tests and simulations.
     #[must_use]
     pub fn transport(mut self, transport: Arc<dyn Transport>) -> Self {

@@ -23,7 +23,7 @@ pub enum AccessCommand {
     /// List the principals and what they may do
     #[command(after_help = "Examples:\n  quorate access list\n  quorate access list --output json")]
     List,
-    /// Show a principal, with its tokens
+    /// Show a principal, with its tokens and revoked certificates
     #[command(after_help = "Example:\n  quorate access show billing")]
     Show {
         /// The principal's name
@@ -81,17 +81,23 @@ pub struct AddPrincipalArgs {
 
 /// Issue a token and print it.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  \
-    quorate access token billing --valid 90d > billing.token\n\n\
+#[command(after_help = "Examples:\n  \
+    quorate access token billing --valid 90d > billing.token\n  \
+    quorate access token billing --save /etc/billing/token\n\n\
     The token is printed once: the cluster keeps only its hash. Programs read it from the file \
-    named by QUORATE_TOKEN_FILE. To rotate a token, issue a new one, give it to the program, and \
-    revoke the old one: a principal can have several.")]
+    named by QUORATE_TOKEN_FILE. To rotate a token, replace that file with --save, and then revoke \
+    the old token: a principal can have several. A token in use raises an alarm 21 days before it \
+    expires, or in the last quarter of a shorter lifetime.")]
 pub struct TokenArgs {
     /// The principal's name
     pub name: String,
     /// How long the token is valid: 12h, 90d
     #[arg(long, value_name = "TIME", default_value = "90d", value_parser = units::parse_duration)]
     pub valid: Duration,
+    /// Write the token to this file instead of printing it. An existing file is replaced in one
+    /// step, and keeps its owner and permissions, so a running program never reads an empty one
+    #[arg(long, value_name = "FILE")]
+    pub save: Option<PathBuf>,
 }
 
 /// Revoke a token, or all permissions of a principal.
@@ -119,7 +125,8 @@ pub struct RevokeArgs {
     Copies rules, limits and the tokens' hashes, so that programs can use the same token at both \
     clusters. Repeat it to copy later changes and revocations. Whatever was revoked or changed at \
     this cluster is withheld and listed, and the exit code is then 4. This cluster's own \
-    administrators and runners are never changed. You must be an administrator here, and need \
+    administrators and runners are never changed, except that revoked certificates are copied for \
+    all principals. You must be an administrator here, and need \
     access and read:_quorate/audit at the other cluster.")]
 pub struct CopyPrincipalsArgs {
     /// The other cluster's profile: endpoints, ca, certificate, key and token_file

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
+use quorate_tls::presented::CertificateId;
 use uuid::Uuid;
 
-/// Create and check the certificates of a cluster.
+/// Create, check and revoke the certificates of a cluster.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  quorate cert init\n  quorate cert node 1 --address node1.example\n  \
@@ -31,6 +32,8 @@ pub enum CertCommand {
     Renew(RenewArgs),
     /// Check that certificates, keys and authorities match and are valid
     Check(CheckArgs),
+    /// Revoke a client's certificate in the cluster
+    Revoke(RevokeCertificateArgs),
 }
 
 /// Where the files are, and how long a certificate is valid.
@@ -126,7 +129,8 @@ pub struct ShowArgs {
 #[command(after_help = "Example:\n  \
     quorate cert renew certs/node-1.pem certs/node-2.pem\n\n\
     The new certificate has the same identity as the old one, and a new key; both files are \
-    replaced. Nodes and clients reload them automatically within seconds.")]
+    replaced, and keep their owner and permissions. Nodes reload them within seconds, and clients \
+    for their next connection. The old certificate stays valid until it expires or is revoked.")]
 pub struct RenewArgs {
     /// Certificates, with their keys next to them; ca.pem has to be in the same directory
     #[arg(required = true, value_name = "FILE")]
@@ -158,4 +162,26 @@ pub struct CheckArgs {
     /// Fail if a certificate expires within this many days
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub min_days: u32,
+}
+
+/// Revoke a client's certificate in the cluster.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    quorate cert revoke certs/client-billing.pem\n  \
+    quorate cert revoke --principal billing --id 3fa2c1d0e4b5a697-1830297600\n\n\
+    Nodes refuse the certificate at once, also on open connections and through Kafka gateways. \
+    The principal keeps its rules, tokens and other certificates. This can't be undone; quorate \
+    access show lists it until a week after its expiry. If some nodes can't confirm the change, \
+    the command lists them and exits with 3. It needs the permission access and format level 14, \
+    and refuses the certificate that it uses itself.")]
+pub struct RevokeCertificateArgs {
+    /// The certificate; its key is not needed
+    #[arg(value_name = "FILE", required_unless_present = "id", conflicts_with_all = ["id", "principal"])]
+    pub file: Option<PathBuf>,
+    /// Instead of a file: the principal that the certificate names
+    #[arg(long, value_name = "NAME", requires = "id")]
+    pub principal: Option<String>,
+    /// Its id, as quorate cert show and the alarms print it
+    #[arg(long, value_name = "ID", requires = "principal")]
+    pub id: Option<CertificateId>,
 }

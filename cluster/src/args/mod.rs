@@ -38,7 +38,10 @@ pub use self::{
         RevokeArgs, TokenArgs,
     },
     append::{AppendArgs, InputArgs, ProduceArgs},
-    cert::{CertArgs, CertCommand, CheckArgs, InitArgs, Issuing, RenewArgs, ShowArgs},
+    cert::{
+        CertArgs, CertCommand, CheckArgs, InitArgs, Issuing, RenewArgs, RevokeCertificateArgs,
+        ShowArgs,
+    },
     config::{ConfigArgs, ConfigCommand},
     consume::{ConsumeArgs, RedriveArgs},
     cursor::{CursorArgs, CursorCommand},
@@ -181,7 +184,7 @@ pub enum Command {
     Upgrade(UpgradeArgs),
     /// Manage principals, permissions and tokens
     Access(AccessArgs),
-    /// Create and check the certificates of a cluster
+    /// Create, check and revoke the certificates of a cluster
     Cert(CertArgs),
     /// Measure throughput and latency
     Bench(BenchArgs),

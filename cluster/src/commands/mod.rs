@@ -38,15 +38,23 @@ use quorate_kit::{
     target::{self, Target},
 };
 
-use crate::args::{Cli, Command, ConfigCommand, DrillArgs, DrillCommand, TopicArgs, TopicCommand};
+use crate::args::{
+    CertArgs, CertCommand, Cli, Command, ConfigCommand, DrillArgs, DrillCommand, TopicArgs,
+    TopicCommand,
+};
 
 /// The subcommands that are printed without the options of a cluster.
-const WITHOUT_CLUSTER: [&str; 11] = [
+const WITHOUT_CLUSTER: [&str; 16] = [
     "archive accept-gap",
     "archive status",
     "archive verify",
     "bench",
-    "cert",
+    "cert check",
+    "cert client",
+    "cert init",
+    "cert node",
+    "cert renew",
+    "cert show",
     "completions",
     "config",
     "dev",
@@ -69,7 +77,9 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         Command::Drill(DrillArgs { command: DrillCommand::Archive(args) }) => {
             return drill::archive(&args, output);
         }
-        Command::Cert(args) => return cert::run(&args.command, output),
+        Command::Cert(args) if !matches!(args.command, CertCommand::Revoke(_)) => {
+            return cert::run(&args.command, output);
+        }
         Command::Completions { shell } => completions(shell, output)?,
         Command::Manual { dir } => clap_mangen::generate_to(Cli::command(), &dir)
             .map_err(|error| Failure::refused(format!("{}: {error}", dir.display())))?,
@@ -241,6 +251,9 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Group(args) => group::run(&args.command, global, output).await?,
         Command::Upgrade(args) => upgrade::run(&args.command, global, output).await?,
         Command::Access(args) => return access::run(&args.command, global, output).await,
+        Command::Cert(CertArgs { command: CertCommand::Revoke(args) }) => {
+            return cert::revoke::run(&args, global, output).await;
+        }
         Command::Bench(args) => quorate_bench::run(&args, global, output).await?,
         Command::Cert(_)
         | Command::Config(_)

@@ -32,6 +32,8 @@ pub struct Cluster {
     endpoints: String,
     /// What `quorate` shows to the nodes: variables and files.
     credentials: Vec<(&'static str, PathBuf)>,
+    /// Variables for the nodes, for `quorate` and for shells.
+    environment: Vec<(&'static str, String)>,
     dir: tempfile::TempDir,
 }
 
@@ -167,7 +169,14 @@ impl Cluster {
             };
             builder.add_on_loopback(membership).expect("free ports");
         }
-        Self { nodes: Vec::new(), builder, endpoints: String::new(), credentials: Vec::new(), dir }
+        Self {
+            nodes: Vec::new(),
+            builder,
+            endpoints: String::new(),
+            credentials: Vec::new(),
+            environment: Vec::new(),
+            dir,
+        }
     }
 
     /// Starts all nodes, and waits until `quorate status` reports no problem.
@@ -239,8 +248,16 @@ impl Cluster {
 
     /// Starts a node.
     pub fn start_node(&mut self, node: usize) {
-        let command = self.machine(node).command().expect("the server");
+        let mut command = self.machine(node).command().expect("the server");
+        command.envs(self.environment.iter().cloned());
         self.nodes[node - 1].start(command).expect("a node starts");
+    }
+
+    /// Restarts all nodes. They and all later commands get these variables.
+    pub fn restart_in(&mut self, environment: Vec<(&'static str, String)>) {
+        (1..=self.nodes.len()).for_each(|node| self.kill_node(node));
+        self.environment = environment;
+        self.start_all();
     }
 
     /// Restarts a node with more sections in its configuration, and waits until the cluster is whole.
@@ -288,6 +305,7 @@ impl Cluster {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = program(&self.endpoints, args);
         command.envs(self.credentials.iter().map(|(variable, file)| (variable, file)));
+        command.envs(self.environment.iter().cloned());
         command
     }
 
@@ -334,6 +352,7 @@ impl Cluster {
     pub fn shell(&self, script: &str) -> Command {
         let mut command = program::command("sh");
         command.args(["-euc", script]).env("QUORATE_ENDPOINTS", &self.endpoints);
+        command.envs(self.environment.iter().cloned());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }

@@ -10,6 +10,7 @@ mod cluster;
 mod commands;
 mod consume;
 mod copies;
+mod credentials;
 mod cursors;
 mod dead_letters;
 mod dev;

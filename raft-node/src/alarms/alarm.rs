@@ -62,7 +62,10 @@ alarms! {
         "Check the disk and the kernel's log. The node returns to service when the write ends; otherwise replace the disk.";
     CertificateEnded: "certificate_ended" true 0
         "The node's certificate or one of its issuers has expired, and clients refuse it."
-        "Write a new certificate to the same files; the node reloads them automatically.";
+        "Run `quorate cert renew FILE` with the node's certificate, or write a new one to the same files; the node reloads them automatically.";
+    CredentialExpired: "credential_expired" true 0
+        "Within the last 30 seconds, this node has refused a token or client certificate because it has expired."
+        "`quorate status` names it, and prints the command that replaces it.";
     ZoneDown: "zone_down" false 10
         "With placement: no node of a zone answers."
         "Check the zone's power and network. Only if its disks are lost permanently, add new nodes and then remove the old ones, which can never return.";
@@ -139,7 +142,10 @@ alarms! {
         "Fix the files before the next restart; the node reloads them automatically.";
     CertificateEnds: "certificate_ends" false 0
         "The node's certificate or one of its issuers expires within 14 days."
-        "Write a new certificate to the same files; the node reloads them automatically.";
+        "Run `quorate cert renew FILE` with the node's certificate, or write a new one to the same files; the node reloads them automatically.";
+    CredentialExpires: "credential_expires" false 0
+        "A token or client certificate that was used at this node within the last 25 hours expires within 21 days, or one of its issuers does. A short-lived one is reported only in the last quarter of its lifetime."
+        "`quorate status` names it, and prints the commands that replace it.";
 }
 
 impl AlarmKind {

@@ -3,6 +3,7 @@
 //! - `alarm`: every alarm, declared once.
 //! - `rules`: which of them apply now, from plain facts.
 //! - `archives`: how current the archives are.
+//! - `credentials`: tokens and client certificates that expire while they are in use.
 //! - `links`: how current the copies of other sites' logs are.
 //! - `placement`: zones that are down, and groups that lack voters.
 //! - `history`: one value a second for each of a few series.
@@ -13,6 +14,7 @@
 //! `quorate status` ask every node and merge the answers.
 pub mod alarm;
 pub mod archives;
+pub mod credentials;
 pub mod history;
 pub mod leaders;
 pub mod links;
@@ -89,6 +91,8 @@ pub struct Sources {
     pub certificate_left: Known,
     /// Why its certificate files are not in force.
     pub refused_files: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    /// Its callers' credentials that expire soon, or have expired.
+    pub credentials: Box<dyn Fn() -> Vec<credentials::Expiring> + Send + Sync>,
     /// The worst age that an answer to a read reported in the last minute.
     pub worst_age: Known,
     /// Whether this node is drained.
@@ -193,6 +197,7 @@ impl Monitor {
             is_full: self.sources.reserve.is_full(),
             certificate_left: (self.sources.certificate_left)(),
             refused_files: (self.sources.refused_files)(),
+            credentials: (self.sources.credentials)(),
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
             archives,

@@ -8,6 +8,7 @@ use quorate_state_machine::types::GroupId;
 use super::{
     alarm::{Alarm, AlarmKind},
     archives::{self, Archive},
+    credentials::{self, Expiring},
     placement::PlacementFacts,
 };
 use crate::{disk::volume::Volume, member::NodeId};
@@ -58,6 +59,8 @@ pub struct Facts {
     pub certificate_left: Option<Duration>,
     /// Why its certificate files are not in force.
     pub refused_files: Option<String>,
+    /// Its callers' credentials that expire soon or have expired, the earliest first.
+    pub credentials: Vec<Expiring>,
     /// Appends refused per second in the last minute because too many were in flight.
     pub refused_per_s: Option<f32>,
     /// Mean time of a sync in the last minute.
@@ -185,6 +188,7 @@ impl Facts {
             let text = format!("A write to the disk takes {ms:.0} ms.");
             found.push((here(AlarmKind::SlowDisk), text));
         }
+        found.extend(credentials::alarms(&self.credentials).map(|(kind, text)| (here(kind), text)));
         found.extend(self.damage.iter().cloned());
         found.extend(self.link_trouble.clone().map(|text| (here(AlarmKind::LinkBehind), text)));
         found.extend(self.skipping_links.clone().map(|text| (here(AlarmKind::LinkSkipped), text)));

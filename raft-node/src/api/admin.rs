@@ -235,7 +235,11 @@ impl AdminService for Admin {
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
         let mut status = self.node_status().await?;
-        if let Err(why) = open(&self.context, request).await {
+        let opened = open(&self.context, request).await;
+        if let Ok((caller, ..)) = &opened {
+            self.context.access.name_credentials(&self.context, caller, &mut status.alarms);
+        }
+        if let Err(why) = opened {
             if why.0.kind() != ErrorKind::NotAuthenticated {
                 return Err(why.into());
             }

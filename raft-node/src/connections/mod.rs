@@ -7,7 +7,7 @@
 //! (`accept`). So a client that leaks connections harms no other client, and the log mentions it
 //! (`report`).
 //!
-//! `secure` adds TLS, and `dial` opens the node's own connections to others.
+//! `secure` adds TLS, `peer` tells calls who is at the other end, and `dial` opens the node's own connections to others.
 //!
 //! `client` makes the connections of clients cheaper: it merges small frames (`merge`) and small
 //! writes (`quorate_tls::coalesce`).
@@ -18,6 +18,7 @@ pub mod dial;
 mod http2;
 mod incoming;
 mod merge;
+mod peer;
 mod report;
 pub mod secure;
 

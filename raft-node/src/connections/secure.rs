@@ -9,30 +9,30 @@ use std::{
     net::SocketAddr,
     pin::Pin,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use quorate_state_machine::access::PrincipalName;
+use parking_lot::Mutex;
 use quorate_tls::{
     CertificateDer, UnixTime,
-    certificate::Certificate,
-    identity::Identity,
     renewal::{Renewal, Revocation},
     session::{self, Callers, Oldest},
-    trust::{Usage, is_for},
+    trust::Usage,
+    witness::Witness,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
     sync::{OwnedSemaphorePermit, Semaphore},
 };
-use tokio_rustls::{Accept, TlsAcceptor, rustls::pki_types::ServerName, server::TlsStream};
+use tokio_rustls::{Accept, TlsAcceptor, server::TlsStream};
 use tonic::transport::server::Connected;
 
+pub use super::peer::{ClientCertificate, Peer};
 use super::{
     Protocol,
     report::{Report, What},
@@ -44,6 +44,9 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 
 /// Maximum unfinished handshakes per port: each costs a few tenths of a millisecond of CPU.
 const HANDSHAKES: usize = 256;
+
+/// Most expired certificates that a port remembers until [`PortSecurity::take_expired`].
+const MAX_EXPIRED: usize = 64;
 
 /// First byte of a TLS record with a handshake (RFC 8446, 5.1).
 const TLS_HANDSHAKE: u8 = 22;
@@ -57,6 +60,7 @@ pub struct PortSecurity {
     pub plaintext: bool,
     handshakes: Arc<Semaphore>,
     failed: Arc<AtomicU64>,
+    expired: Arc<Mutex<Vec<ClientCertificate>>>,
 }
 
 /// TLS at a port.
@@ -86,6 +90,7 @@ impl PortSecurity {
             plaintext,
             handshakes: Arc::new(Semaphore::new(HANDSHAKES)),
             failed: Arc::default(),
+            expired: Arc::default(),
         }
     }
 
@@ -95,50 +100,24 @@ impl PortSecurity {
         self.failed.load(Ordering::Relaxed)
     }
 
+    /// The certificates whose handshakes have failed since the last call, because they have expired.
+    #[must_use]
+    pub fn take_expired(&self) -> Vec<ClientCertificate> {
+        std::mem::take(&mut *self.expired.lock())
+    }
+
+    fn note_expired(&self, witness: &Witness) {
+        let Some(certificate) = witness.expired().and_then(ClientCertificate::of) else { return };
+        let mut expired = self.expired.lock();
+        if expired.len() < MAX_EXPIRED && !expired.contains(&certificate) {
+            expired.push(certificate);
+        }
+    }
+
     /// Open to everybody who can reach the port.
     #[must_use]
     pub fn none() -> Self {
         Self::new(None, true)
-    }
-}
-
-/// The certificate that the other end of a connection presented, once the handshake is over.
-#[derive(Clone, Debug, Default)]
-pub struct Peer(Arc<OnceLock<(Certificate, CertificateDer<'static>)>>);
-
-impl Peer {
-    /// The node or client that the certificate names.
-    #[must_use]
-    pub fn identity(&self) -> Option<&Identity> {
-        self.0.get()?.0.identity.as_ref()
-    }
-
-    /// The principal that the certificate names: a client of the cluster's own authority, or the
-    /// common name in a certificate of another one.
-    #[must_use]
-    pub fn principal(&self) -> Option<PrincipalName> {
-        let (certificate, _) = self.0.get()?;
-        let name = match &certificate.identity {
-            Some(Identity::Client { name, .. }) => name,
-            Some(Identity::Node { .. }) => return None,
-            None => certificate.common_name.as_ref()?,
-        };
-        PrincipalName::new(name).ok()
-    }
-
-    /// Whether the certificate is valid for this `host:port`.
-    #[must_use]
-    pub fn is_for(&self, address: &str) -> bool {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host);
-        self.0.get().zip(name.ok()).is_some_and(|((_, shown), name)| is_for(shown, &name))
-    }
-
-    /// Whether a certificate was presented.
-    #[must_use]
-    pub fn has_certificate(&self) -> bool {
-        self.0.get().is_some()
     }
 }
 
@@ -147,6 +126,7 @@ enum State {
     Start(TcpStream),
     Handshake {
         accept: Box<Accept<TcpStream>>,
+        witness: Arc<Witness>,
         /// One of [`HANDSHAKES`].
         _permit: OwnedSemaphorePermit,
     },
@@ -234,7 +214,8 @@ impl SecuredConnection {
                     };
                     self.begin(speaks_tls)?;
                 }
-                State::Handshake { accept, .. } => {
+                State::Handshake { accept, witness, .. } => {
+                    let witness = witness.clone();
                     let accepted = Pin::new(&mut **accept).poll(cx);
                     if accepted.is_pending() {
                         let until = *self.until.get_or_insert_with(|| runtime::now() + HANDSHAKE);
@@ -245,9 +226,10 @@ impl SecuredConnection {
                         continue;
                     }
                     match ready!(accepted) {
-                        Ok(stream) => self.finish(stream)?,
+                        Ok(stream) => self.finish(stream, &witness),
                         Err(error) => {
                             self.security.failed.fetch_add(1, Ordering::Relaxed);
+                            self.security.note_expired(&witness);
                             self.report.handshake_failed(self.from, &error);
                             self.state = State::Closed;
                             return Poll::Ready(Err(error));
@@ -279,10 +261,11 @@ impl SecuredConnection {
             Protocol::Http2 => session::Protocol::Http2,
         };
         // Built for each connection from the current certificates.
-        let config = session::server(&tls.material.current(), tls.callers, protocol, tls.oldest)
-            .map_err(io::Error::other)?;
+        let (config, witness) =
+            session::witnessed_server(&tls.material.current(), tls.callers, protocol, tls.oldest)
+                .map_err(io::Error::other)?;
         let accept = TlsAcceptor::from(Arc::new(config)).accept(stream);
-        self.state = State::Handshake { accept: Box::new(accept), _permit: permit };
+        self.state = State::Handshake { accept: Box::new(accept), witness, _permit: permit };
         Ok(())
     }
 
@@ -294,13 +277,14 @@ impl SecuredConnection {
         }
     }
 
-    fn finish(&mut self, stream: TlsStream<TcpStream>) -> io::Result<()> {
+    fn finish(&mut self, stream: TlsStream<TcpStream>, witness: &Witness) {
         self.until = None;
         let shown = stream.get_ref().1.peer_certificates().and_then(<[CertificateDer<'_>]>::first);
         if let Some(shown) = shown {
-            let certificate = Certificate::parse(shown).map_err(io::Error::other)?;
+            let accepted = witness.accepted().expect("invariant: the handshake has verified it");
+            let certificate = &accepted.certificate;
             let left = certificate.valid_for(UnixTime::now()).or_else(|| {
-                self.report.expired(self.from, &certificate);
+                self.report.expired(self.from, certificate);
                 Some(certificate.accepted_for(UnixTime::now(), self.grace()).unwrap_or_default())
             });
             if let Some(left) = left {
@@ -308,10 +292,9 @@ impl SecuredConnection {
             }
             self.revocation =
                 self.security.tls.as_ref().map(|tls| Revocation::new(tls.material.clone()));
-            let _ = self.peer.0.set((certificate, shown.clone().into_owned()));
+            self.peer.show(accepted, shown.clone().into_owned());
         }
         self.state = State::Tls(Box::new(stream));
-        Ok(())
     }
 }
 
@@ -327,8 +310,10 @@ impl AsyncRead for SecuredConnection {
             State::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
             State::Tls(stream) => {
                 let read = Pin::new(&mut **stream).poll_read(cx, buffer);
-                // A connection is closed when its certificate expires.
-                if let (true, Some(until)) = (read.is_pending(), this.until) {
+                // A connection is closed when its certificate expires, or is to be presented again.
+                if read.is_pending()
+                    && let Some(until) = this.peer.closes_at().or(this.until)
+                {
                     return this.alarm.poll_until(until, cx).map(Ok);
                 }
                 read

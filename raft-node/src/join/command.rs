@@ -4,10 +4,13 @@ use std::path::{Path, PathBuf};
 
 use quorate_proto::admin::v1::{JoinRequest, JoinResponse};
 use quorate_tls::{
+    CertificateDer,
     authority::{self, Authority, AuthorityError, Issued, Wanted},
+    certificate::Certificate,
     identity::Identity,
     material, pinned,
 };
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 use uuid::Uuid;
 
 use super::{
@@ -123,13 +126,17 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         "made cluster {cluster}; this is node 1\n\n\
          configuration   {}\n\
          administrator   {}; check the cluster with: {status}\n\
-         status page     https://{page}/, with {AUTHORITY} as the authority\n\n\
+         status page     https://{page}/, with {AUTHORITY} as the authority\n\
+         certificates    expire on {} (administrator), {} (node) and {} (authority)\n\n\
          ! The key of the cluster's authority is {}. Anyone who has it can act as any node or\n  \
          client: move it to a safe place when all nodes have joined.\n\n\
          On each additional machine ({}), with its own address:\n\n  \
          quorate-node join {token} --address ADDRESS\n\n{}",
         configuration.display(),
         client.display(),
+        expiry(&administrator.certificate)?,
+        expiry(&node.certificate)?,
+        expiry(&made.certificate)?,
         authority_key.display(),
         offer(&args.validity),
         start(args.node.no_start, &configuration),
@@ -145,6 +152,13 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
 /// recognises the cluster.
 pub fn chain(certificate: &str, authority: &str) -> String {
     format!("{}\n{authority}", certificate.trim_end())
+}
+
+/// The day on which the first certificate in this PEM text expires.
+fn expiry(text: &str) -> Result<String, Failed> {
+    let der = CertificateDer::from_pem_slice(text.as_bytes()).map_err(Failed::wrong)?;
+    let end = material::date(Certificate::parse(&der).map_err(Failed::wrong)?.not_after);
+    Ok(end.split(' ').next().unwrap_or_default().to_owned())
 }
 
 fn offer(validity: &Validity) -> String {
@@ -253,10 +267,12 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     };
     let configuration = folder.configure(&place, &ports)?;
     let output = format!(
-        "this is node {} of cluster {cluster}\n\nconfiguration   {}\n\nThe cluster adds the node \
+        "this is node {} of cluster {cluster}\n\nconfiguration   {}\n\
+         certificate     expires on {}\n\nThe cluster adds the node \
          as soon as it runs, and makes it a voter when it has caught up.\n{}",
         joined.node_id,
         configuration.display(),
+        expiry(&joined.certificate)?,
         start(args.node.no_start, &configuration),
     );
     Ok(Done {

@@ -64,6 +64,12 @@ impl Collect for NodeVitals {
         log_store(&self.log_store, scrape);
         peers(&self.peer_stats, scrape);
         self.security.collect(scrape);
+        let expiring = self.context.access.expiring();
+        for kind in ["token", "certificate"] {
+            if let Some(first) = expiring.iter().find(|it| it.credential.kind() == kind) {
+                scrape.set(Name::CredentialValid, &[&kind], first.left);
+            }
+        }
         self.context.repair.findings.collect(scrape);
         let alarms = self.monitor.alarms();
         for kind in AlarmKind::ALL {

@@ -230,6 +230,16 @@ fn watch(
             let security = security.clone();
             move || security.refused_files()
         }),
+        credentials: Box::new({
+            let context = context.clone();
+            let port = security.clients.clone();
+            move || {
+                for certificate in port.take_expired() {
+                    context.access.note_expired(&certificate);
+                }
+                context.access.expiring()
+            }
+        }),
         certificate_left: Box::new(move || security.certificate_left()),
         worst_age: Box::new(move || {
             let local = reads.replicas.local().into_iter();

@@ -43,8 +43,8 @@ pub(crate) struct Shared {
 pub(crate) struct Peer {
     pub address: SocketAddr,
     pub encrypted: bool,
-    /// The principal that its certificate names.
-    pub certified: Option<String>,
+    /// Its certificate, if it has presented one.
+    pub certified: Option<security::Certified>,
 }
 
 struct Unanswered {

@@ -23,7 +23,7 @@ const SET_ACCESS_STORED: u8 = 15;
 const SET_ACCESS_REPLICATE: u8 = 32;
 /// [`SET_ACCESS_REPLICATE`], with the action `delegate`.
 const SET_ACCESS_DELEGATE: u8 = 42;
-/// [`SET_ACCESS_DELEGATE`], with rules about topics and the action `view`.
+/// [`SET_ACCESS_DELEGATE`], with rules about topics, the action `view`, revoked certificates and tokens' times of issue.
 const SET_ACCESS_SAFEGUARDS: u8 = 62;
 
 /// A change of the table of principals.

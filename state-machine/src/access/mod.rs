@@ -18,7 +18,7 @@ pub(crate) use self::{
     principal::read_name,
 };
 pub use self::{
-    principal::{AccessMeta, Principal, PrincipalName, Quotas, Token},
+    principal::{AccessMeta, Principal, PrincipalName, Quotas, RevokedCertificate, Token},
     rules::{Action, Actions, Logs, NoLogs, Rule},
 };
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use super::rules::{Action, Actions, Logs, Rule, SEPARATORS};
 use crate::{
     codec::{Input, Malformed, put_text},
-    limits::{MAX_RULES, MAX_TOKENS, check_log_name, check_principal_name},
+    limits::{
+        MAX_REVOKED_CERTIFICATES, MAX_RULES, MAX_TOKENS, check_log_name, check_principal_name,
+    },
     topic,
     types::{AccessRevision, TimestampMs, checked_name},
 };
@@ -40,6 +42,17 @@ pub struct Token {
     pub hash: [u8; 32],
     /// Not accepted from then on.
     pub expires: TimestampMs,
+    /// When the cluster got it. Format levels below 14 don't record that.
+    pub issued: Option<TimestampMs>,
+}
+
+/// A client certificate that nodes refuse. Like tokens, certificates are not checked in apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RevokedCertificate {
+    /// The start of the SHA-256 of its signed part.
+    pub digest: [u8; 8],
+    /// The end of its validity.
+    pub expires: TimestampMs,
 }
 
 /// A principal's limits. `None`: unlimited.
@@ -62,6 +75,8 @@ pub struct Principal {
     pub tokens: Vec<Token>,
     /// How much it may do.
     pub quotas: Quotas,
+    /// Certificates that name it, and are refused.
+    pub revoked_certificates: Vec<RevokedCertificate>,
 }
 
 /// Number of both rows' form ([`crate::level`]).
@@ -78,6 +93,9 @@ const FORM_DELEGATE: u8 = 4;
 
 /// Like [`FORM_DELEGATE`], with a rule about a topic or the action `view`.
 const FORM_SAFEGUARDS: u8 = 5;
+
+/// Like [`FORM_SAFEGUARDS`], with the tokens' times of issue and revoked certificates.
+const FORM_CREDENTIALS: u8 = 6;
 
 /// The row about the table as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -209,13 +227,38 @@ impl Principal {
         self.rules.iter().any(|rule| matches!(rule.logs, Logs::Topic(_)))
     }
 
-    /// Whether its rules need [`FormatLevel::SAFEGUARDS`](crate::level::FormatLevel::SAFEGUARDS).
-    pub(super) fn needs_safeguards(&self) -> bool {
-        self.names_a_topic() || self.names(Action::View)
+    /// Whether the principal was removed, and its row only remembers revoked certificates. Without the row,
+    /// a new principal of that name would accept them.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        !self.revoked_certificates.is_empty()
+            && self.rules.is_empty()
+            && self.tokens.is_empty()
+            && self.quotas == Quotas::default()
     }
 
-    /// The form that its rules require, if the first two don't suffice.
-    fn form_of_rules(&self) -> Option<u8> {
+    /// The same without times of issue and revoked certificates, which only group 0 needs.
+    #[must_use]
+    pub fn without_credential_history(mut self) -> Self {
+        self.tokens.iter_mut().for_each(|token| token.issued = None);
+        Self { revoked_certificates: Vec::new(), ..self }
+    }
+
+    fn has_credential_history(&self) -> bool {
+        !self.revoked_certificates.is_empty()
+            || self.tokens.iter().any(|token| token.issued.is_some())
+    }
+
+    /// Whether it needs [`FormatLevel::SAFEGUARDS`](crate::level::FormatLevel::SAFEGUARDS).
+    pub(super) fn needs_safeguards(&self) -> bool {
+        self.names_a_topic() || self.names(Action::View) || self.has_credential_history()
+    }
+
+    /// The form that it requires, if the first two don't suffice.
+    fn later_form(&self) -> Option<u8> {
+        if self.has_credential_history() {
+            return Some(FORM_CREDENTIALS);
+        }
         if self.needs_safeguards() {
             return Some(FORM_SAFEGUARDS);
         }
@@ -233,13 +276,19 @@ impl Principal {
             + 40 * self.tokens.len()
             + quotas.into_iter().map(crate::codec::option_len).sum::<usize>()
             + if self.quotas.stored_bytes.is_some() { 8 } else { 0 }
-            + usize::from(self.form_of_rules().is_some())
+            + usize::from(self.later_form().is_some())
+            + if self.has_credential_history() { self.credential_history_len() } else { 0 }
+    }
+
+    fn credential_history_len(&self) -> usize {
+        let issued = |token: &Token| crate::codec::option_len(token.issued.map(|at| at.0));
+        self.tokens.iter().map(issued).sum::<usize>() + 1 + 16 * self.revoked_certificates.len()
     }
 
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         let count = |n: usize| u8::try_from(n).expect("limits keep such lists below 256");
         let plain = if self.quotas.stored_bytes.is_some() { FORM_STORED } else { FORM };
-        let form = self.form_of_rules().unwrap_or(plain);
+        let form = self.later_form().unwrap_or(plain);
         out.extend_from_slice(&[form, count(self.rules.len())]);
         for rule in &self.rules {
             out.extend_from_slice(&rule.actions.0.to_le_bytes());
@@ -257,6 +306,16 @@ impl Principal {
             out.extend_from_slice(&token.hash);
             out.extend_from_slice(&token.expires.0.to_le_bytes());
         }
+        if form == FORM_CREDENTIALS {
+            for token in &self.tokens {
+                crate::codec::put_option(out, token.issued.map(|at| at.0));
+            }
+            out.push(count(self.revoked_certificates.len()));
+            for certificate in &self.revoked_certificates {
+                out.extend_from_slice(&certificate.digest);
+                out.extend_from_slice(&certificate.expires.0.to_le_bytes());
+            }
+        }
         crate::codec::put_option(out, self.quotas.appends_per_s);
         crate::codec::put_option(out, self.quotas.bytes_per_s);
         if form >= FORM_REPLICATE {
@@ -270,9 +329,7 @@ impl Principal {
     /// Reads a principal and leaves `input` after it.
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let form = match input.u8()? {
-            known @ (FORM | FORM_STORED | FORM_REPLICATE | FORM_DELEGATE | FORM_SAFEGUARDS) => {
-                known
-            }
+            known @ FORM..=FORM_CREDENTIALS => known,
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let mut this = Self::default();
@@ -287,7 +344,7 @@ impl Principal {
                 0 if name.is_empty() => Logs::All,
                 1 => Logs::Named(name.into()),
                 2 if name.ends_with(SEPARATORS) => Logs::Below(name.into()),
-                3 if form == FORM_SAFEGUARDS => Logs::Topic(name.into()),
+                3 if form >= FORM_SAFEGUARDS => Logs::Topic(name.into()),
                 _ => return Err(Malformed("a rule about no logs")),
             };
             if logs != Logs::All && check_log_name(name).is_err() {
@@ -297,17 +354,30 @@ impl Principal {
         }
         for _ in 0..input.u8()? {
             let (hash, expires) = (input.array()?, TimestampMs(input.u64()?));
-            this.tokens.push(Token { hash, expires });
+            this.tokens.push(Token { hash, expires, issued: None });
+        }
+        if form == FORM_CREDENTIALS {
+            for token in &mut this.tokens {
+                token.issued = input.option()?.map(TimestampMs);
+            }
+            for _ in 0..input.u8()? {
+                let digest = input.array()?;
+                let expires = TimestampMs(input.u64()?);
+                this.revoked_certificates.push(RevokedCertificate { digest, expires });
+            }
         }
         this.quotas.appends_per_s = input.option()?;
         this.quotas.bytes_per_s = input.option()?;
-        if this.form_of_rules() != (form >= FORM_REPLICATE).then_some(form) {
+        if this.later_form() != (form >= FORM_REPLICATE).then_some(form) {
             return Err(Malformed("an action this build does not know"));
         }
         if form == FORM_STORED || form >= FORM_REPLICATE && input.flag()? {
             this.quotas.stored_bytes = Some(input.u64()?);
         }
-        if this.rules.len() > MAX_RULES || this.tokens.len() > MAX_TOKENS {
+        if this.rules.len() > MAX_RULES
+            || this.tokens.len() > MAX_TOKENS
+            || this.revoked_certificates.len() > MAX_REVOKED_CERTIFICATES
+        {
             return Err(Malformed("a principal beyond its limits"));
         }
         Ok(this)

@@ -128,18 +128,24 @@ proptest! {
     fn a_row_reads_back_and_damage_is_no_panic(
         rules in prop::collection::vec((0..1_u16 << 14, logs()), 0..9),
         expires in prop::collection::vec(any::<u64>(), 0..=MAX_TOKENS),
+        issued in any::<Option<u64>>(),
+        revoked in prop::collection::vec(any::<([u8; 8], u64)>(), 0..3),
         quota in any::<Option<u64>>(),
         stored_bytes in any::<Option<u64>>(),
         at in any::<prop::sample::Index>(),
         bits in 1..=u8::MAX,
     ) {
         let rules = rules.into_iter().map(|(actions, logs)| Rule { actions: Actions(actions), logs });
-        let token = |expires| Token { hash: [7; 32], expires: TimestampMs(expires) };
+        let token = |expires| Token { hash: [7; 32], expires: TimestampMs(expires), issued: issued.map(TimestampMs) };
+        let certificate = |(digest, expires)| RevokedCertificate { digest, expires: TimestampMs(expires) };
         let principal = Principal {
             rules: rules.collect(),
             tokens: expires.into_iter().map(token).collect(),
             quotas: Quotas { appends_per_s: quota, bytes_per_s: None, stored_bytes },
+            revoked_certificates: revoked.into_iter().map(certificate).collect(),
         };
+        let has_history = principal.clone().without_credential_history() != principal;
+        prop_assert!(!has_history || principal.needs_safeguards());
         let mut row = Vec::new();
         principal.encode_to(&mut row);
         prop_assert_eq!(row.len(), principal.encoded_len());

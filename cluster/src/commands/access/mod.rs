@@ -12,7 +12,7 @@ use quorate_client::{
     AccessRule, AccessToken, ChangeAccessRequest, GetAccessResponse, Principal, TokenHash,
 };
 use quorate_kit::{
-    access::{Access, Change, Changed},
+    access::{Access, Change, Changed, is_removed},
     exit::{Exit, Failure},
     options::Global,
     output::{Output, units},
@@ -20,6 +20,7 @@ use quorate_kit::{
 use quorate_proto::groups::name_groups;
 use serde_json::json;
 
+use super::cert::files::Staged;
 use crate::args::{
     AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, RevokeArgs, TokenArgs,
 };
@@ -121,6 +122,7 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
 async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result<Exit, Failure> {
     let before = std::cell::Cell::new(None);
     let edit = |old: Option<&Principal>| {
+        let old = old.filter(|old| !is_removed(old));
         before.set(old.map(|old| text::rules(&old.rules)));
         let mut new = old.cloned().unwrap_or_default();
         args.name.clone_into(&mut new.name);
@@ -162,25 +164,35 @@ async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit
         expires_ms: now_ms.saturating_add(valid_ms),
     };
     let edit = |old: Option<&Principal>| {
-        let mut new = old.cloned().ok_or_else(|| unknown(&args.name))?;
+        let mut new =
+            old.filter(|old| !is_removed(old)).cloned().ok_or_else(|| unknown(&args.name))?;
         // A principal can hold only a few.
         new.tokens.retain(|token| token.expires_ms > now_ms && token.sha256 != stored.sha256);
         new.tokens.push(stored.clone());
         Ok(Change::Extend(new))
     };
-    let changed = access.change(&args.name, edit).await?;
-    let (id, until) = (text::id(&stored), units::timestamp(stored.expires_ms));
-    output.note(&format!(
-        "token {id} of {} is valid until {until}. It is shown only now; keep it secret.",
-        args.name
-    ));
-    let document = json!({
-        "principal": args.name,
-        "token": token.secret(),
-        "id": id,
-        "expires_ms": stored.expires_ms,
-    });
-    finish_grant(&changed, document, || format!("{}\n", token.secret()), output)
+    let line = format!("{}\n", token.secret());
+    // First, so that no token is issued for a file that can't be written.
+    let staged = args.save.as_deref().map(|file| Staged::write(file, &line, 0o600)).transpose()?;
+    let changed = access.change(&args.name, edit).await;
+    match staged {
+        Some(staged) if changed.is_ok() => staged.install()?,
+        Some(staged) => staged.discard(),
+        None => {}
+    }
+    let changed = changed?;
+    let id = text::id(&stored);
+    let until = units::timestamp(stored.expires_ms);
+    let valid = format!("token {id} of {} is valid until {until}", args.name);
+    let mut document = json!({ "principal": args.name, "id": id, "expires_ms": stored.expires_ms });
+    if let Some(file) = &args.save {
+        document["file"] = json!(file.to_string_lossy());
+        let text = || format!("wrote {}; {valid}\n", file.display());
+        return finish_grant(&changed, document, text, output);
+    }
+    output.note(&format!("{valid}. It is shown only now; keep it secret."));
+    document["token"] = json!(token.secret());
+    finish_grant(&changed, document, || line, output)
 }
 
 /// The token that `wanted` names: the beginning of its hash, or itself.
@@ -217,7 +229,10 @@ async fn revoke(access: &Access, args: &RevokeArgs, output: Output) -> Result<Ex
         "revision": changed.revision,
         "unconfirmed_nodes": changed.unconfirmed_nodes,
     });
-    finish(&changed.unconfirmed_nodes, &document, || what, output)
+    match args.token {
+        Some(_) => finish_credential(&changed.unconfirmed_nodes, &document, || what, output),
+        None => finish(&changed.unconfirmed_nodes, &document, || what, output),
+    }
 }
 
 /// Like [`finish`], but a change that takes nothing away has succeeded even if some lack it.
@@ -256,14 +271,33 @@ fn finish(
     output: Output,
 ) -> Result<Exit, Failure> {
     output.answer(document, text)?;
+    let meaning = "It applies to all writes; reads there may follow the old rules";
+    name_unconfirmed(unconfirmed_nodes, meaning, output)
+}
+
+/// The same for a revoked token or certificate. Only the node that takes a call checks these.
+pub(super) fn finish_credential(
+    unconfirmed_nodes: &[u64],
+    document: &serde_json::Value,
+    text: impl FnOnce() -> String,
+    output: Output,
+) -> Result<Exit, Failure> {
+    output.answer(document, text)?;
+    name_unconfirmed(unconfirmed_nodes, "Calls there may still be accepted", output)
+}
+
+fn name_unconfirmed(
+    unconfirmed_nodes: &[u64],
+    meaning: &str,
+    output: Output,
+) -> Result<Exit, Failure> {
     let nodes: Vec<String> = unconfirmed_nodes.iter().map(u64::to_string).collect();
     if nodes.is_empty() {
         return Ok(Exit::Ok);
     }
     let (noun, list) = (if nodes.len() == 1 { "node" } else { "nodes" }, nodes.join(", "));
     output.note(&format!(
-        "! {noun} {list} did not confirm the change. It applies to all writes; reads there may follow the \
-         old rules for up to auth.max_rules_age_s"
+        "! {noun} {list} did not confirm the change. {meaning} for up to auth.max_rules_age_s"
     ));
     Ok(Exit::Unknown)
 }

@@ -2,7 +2,11 @@
 
 use quorate_client::{AccessRule, Principal, TokenHash};
 pub use quorate_kit::access::token_id as id;
-use quorate_kit::output::{Align, Table, units};
+use quorate_kit::{
+    access::is_removed,
+    output::{Align, Table, units},
+};
+use quorate_tls::presented::CertificateId;
 use serde_json::{Value, json};
 
 /// `append,read:orders/*`, as `quorate access add` takes it.
@@ -25,6 +29,7 @@ pub fn document(principal: &Principal) -> Value {
         "name": principal.name,
         "rules": principal.rules.iter().map(|rule| json!({ "actions": rule.actions, "logs": rule.logs })).collect::<Vec<_>>(),
         "tokens": principal.tokens.iter().map(token).collect::<Vec<_>>(),
+        "revoked_certificates": principal.revoked_certificates,
         "appends_per_s": principal.appends_per_s,
         "bytes_per_s": principal.bytes_per_s,
         "stored_bytes": principal.stored_bytes,
@@ -40,12 +45,20 @@ pub fn table(principals: &[Principal], color: bool) -> String {
         let tokens = principal.tokens.len();
         table.row(vec![(&principal.name).into(), tokens.into(), rules(&principal.rules).into()]);
     }
-    table.render(color)
+    let mut text = table.render(color);
+    for principal in principals.iter().filter(|it| !it.revoked_certificates.is_empty()) {
+        let ids = principal.revoked_certificates.join(", ");
+        text += &format!("revoked certificates of {}: {ids}\n", principal.name);
+    }
+    text
 }
 
 /// Everything about one.
 pub fn details(principal: &Principal, now_ms: u64) -> String {
     let mut text = format!("{}\n", principal.name);
+    if is_removed(principal) {
+        text += "  was removed, and is listed for its revoked certificates\n";
+    }
     for allowed in &principal.rules {
         text += &format!("  may    {}\n", rule(allowed));
     }
@@ -56,6 +69,11 @@ pub fn details(principal: &Principal, now_ms: u64) -> String {
             id(token),
             units::timestamp(token.expires_ms)
         );
+    }
+    for id in &principal.revoked_certificates {
+        let end = id.parse::<CertificateId>().map(|id| units::timestamp(id.not_after * 1000));
+        let end = end.map(|end| format!(", issued until {end}")).unwrap_or_default();
+        text += &format!("  revoked certificate {id}{end}\n");
     }
     for (limit, what) in
         [(principal.appends_per_s, "appends/s"), (principal.bytes_per_s, "bytes/s")]

@@ -1,4 +1,4 @@
-//! PEM files with certificates and keys.
+//! Files with certificates, keys and tokens.
 
 use std::{
     fs::{self, OpenOptions},
@@ -72,30 +72,66 @@ impl Pair {
         // Both new files are complete before the first old one goes.
         let mut complete = Vec::new();
         for (path, text, mode) in files {
-            let mut new = path.clone().into_os_string();
-            new.push(".new");
-            let new = PathBuf::from(new);
-            // Left over by a run that was interrupted.
-            let _ = fs::remove_file(&new);
-            let write = || {
-                let mut file =
-                    OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-                // Root renews the files of a node that runs as another user.
-                if let Ok(old) = fs::metadata(path)
-                    && old.uid() != file.metadata()?.uid()
-                {
+            complete.push(Staged::write(path, text, mode)?);
+        }
+        complete.into_iter().try_for_each(Staged::install)
+    }
+}
+
+/// The new content of a file with a credential, next to it. Programs that read the file never see a part.
+pub struct Staged {
+    path: PathBuf,
+    new: PathBuf,
+}
+
+impl Staged {
+    /// A file that exists keeps its owner and permissions, because root replaces the files of programs that
+    /// run as other users. A new one gets `mode`.
+    ///
+    /// # Errors
+    /// It can't be written.
+    pub fn write(path: &Path, text: &str, mode: u32) -> Result<Self, Failure> {
+        // A symbolic link stays a link.
+        let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        let old = fs::metadata(&path).ok();
+        if old.as_ref().is_some_and(|old| !old.is_file()) {
+            return Err(cannot_write(&path, &io::Error::other("it is not a regular file")));
+        }
+        let mut new = path.clone().into_os_string();
+        new.push(".new");
+        let new = PathBuf::from(new);
+        // Left over by a run that was interrupted.
+        let _ = fs::remove_file(&new);
+        let write = || {
+            let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
+            if let Some(old) = &old {
+                let made = file.metadata()?;
+                if (made.uid(), made.gid()) != (old.uid(), old.gid()) {
                     fchown(&file, Some(old.uid()), Some(old.gid()))?;
                 }
-                file.write_all(text.as_bytes())?;
-                file.sync_all()
-            };
-            write().map_err(|why| cannot_write(&new, &why))?;
-            complete.push((new, path));
-        }
-        for (new, path) in complete {
-            fs::rename(&new, path).map_err(|why| cannot_write(path, &why))?;
-        }
+                file.set_permissions(old.permissions())?;
+            }
+            file.write_all(text.as_bytes())?;
+            file.sync_all()
+        };
+        write().map_err(|why| cannot_write(&new, &why))?;
+        Ok(Self { path, new })
+    }
+
+    /// Replaces the file.
+    ///
+    /// # Errors
+    /// It can't be replaced.
+    pub fn install(self) -> Result<(), Failure> {
+        fs::rename(&self.new, &self.path).map_err(|why| cannot_write(&self.path, &why))?;
+        let dir = dir(&self.path);
         fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(|why| cannot_write(dir, &why))
+    }
+
+    /// Leaves the file as it is.
+    pub fn discard(self) {
+        // A leftover is removed by the next attempt.
+        let _ = fs::remove_file(&self.new);
     }
 }
 

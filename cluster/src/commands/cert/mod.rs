@@ -1,10 +1,12 @@
-//! `quorate cert`: the certificates of a cluster. No node is needed.
+//! `quorate cert`: the certificates of a cluster. Only `revoke` needs a node.
 //!
 //! - `files`: reading and writing PEM files.
 //! - `report`: what certificates say, and whether they fit together.
+//! - `revoke`: revokes a client's certificate in the cluster.
 
 pub mod files;
 mod report;
+pub mod revoke;
 
 use std::path::{Path, PathBuf};
 
@@ -16,6 +18,8 @@ use quorate_kit::{
 use quorate_tls::{
     authority::{Authority, AuthorityError, Issued, Wanted},
     identity::{Identity, NoIdentity},
+    material::date,
+    presented::CertificateId,
 };
 use serde::Serialize;
 use uuid::Uuid;
@@ -29,7 +33,7 @@ const AUTHORITIES: &str = "ca.pem";
 /// The shortest renewal without `--days`.
 const YEAR: u32 = 365;
 
-/// Runs the command.
+/// Runs a command that needs no node.
 ///
 /// # Errors
 /// A file can't be used or written, or what is wanted can't be issued.
@@ -49,6 +53,7 @@ pub fn run(command: &CertCommand, output: Output) -> Result<Exit, Failure> {
         CertCommand::Show(args) => report::show(args, output)?,
         CertCommand::Renew(args) => renew(args, output)?,
         CertCommand::Check(args) => return report::check(args, output),
+        CertCommand::Revoke(_) => unreachable!("it runs with a cluster"),
     }
     Ok(Exit::Ok)
 }
@@ -59,6 +64,27 @@ struct Written {
     cluster_id: Uuid,
     certificate: PathBuf,
     key: PathBuf,
+    id: String,
+    /// Unix seconds.
+    not_after: i64,
+}
+
+impl Written {
+    fn of(cluster_id: Uuid, pair: Pair) -> Result<Self, Failure> {
+        let (_, written) = files::certificates(&pair.certificate)?.swap_remove(0);
+        let Pair { certificate, key } = pair;
+        Ok(Self {
+            cluster_id,
+            certificate,
+            key,
+            id: written.id.to_string(),
+            not_after: written.not_after,
+        })
+    }
+
+    fn validity(&self, days: u32) -> String {
+        format!("valid for {days} days, until {}", date(self.not_after))
+    }
 }
 
 fn init(args: &InitArgs, output: Output) -> Result<(), Failure> {
@@ -66,7 +92,7 @@ fn init(args: &InitArgs, output: Output) -> Result<(), Failure> {
     let issued = Authority::create(cluster_id, args.days).map_err(cannot_issue)?;
     let pair = Pair::of(&args.dir.join(AUTHORITIES));
     pair.write(&issued, args.force)?;
-    let written = Written { cluster_id, certificate: pair.certificate, key: pair.key };
+    let written = Written::of(cluster_id, pair)?;
     output.answer(&written, || {
         let dir = args.dir.to_string_lossy();
         let place: &[&str] = if dir == "certs" { &[] } else { &["--dir", &dir] };
@@ -75,10 +101,11 @@ fn init(args: &InitArgs, output: Output) -> Result<(), Failure> {
             shell::command(words.copied())
         };
         format!(
-            "created the authority of cluster {cluster_id}: {ca}\n\n\
+            "created the authority of cluster {cluster_id}: {ca}, {validity}\n\n\
              ! Its key is {key}. Anyone who has it can impersonate any node or client: move it to a\n  \
              safe place when the certificates are issued, and name it with --authority-key later.\n\n\
              Next, a certificate for each node and each client:\n  {node}\n  {client}\n",
+            validity = written.validity(args.days),
             ca = written.certificate.display(),
             key = written.key.display(),
             node = next(&["node", "1", "--address", "node1.example"]),
@@ -101,11 +128,24 @@ fn issue(
     let identity = identity(cluster_id).map_err(|why| Failure::usage(why.to_string()))?;
     let wanted = Wanted { identity, addresses: addresses.to_vec(), days: issuing.days };
     pair.write(&issuer.issue(&wanted)?, issuing.force)?;
-    let written = Written { cluster_id, certificate: pair.certificate, key: pair.key };
+    let written = Written::of(cluster_id, pair)?;
     output.answer(&written, || {
         let (certificate, key) = (written.certificate.display(), written.key.display());
-        format!("wrote {certificate} and {key}, valid for {} days\n", issuing.days)
+        format!(
+            "wrote {certificate} and {key}, {}; its id is {}\n",
+            written.validity(issuing.days),
+            written.id
+        )
     })
+}
+
+/// A new certificate that is not written yet.
+struct Renewed {
+    cluster_id: Uuid,
+    pair: Pair,
+    issued: Issued,
+    days: u32,
+    old_id: CertificateId,
 }
 
 fn renew(args: &RenewArgs, output: Output) -> Result<(), Failure> {
@@ -131,13 +171,19 @@ fn renew(args: &RenewArgs, output: Output) -> Result<(), Failure> {
             // New nodes recognise the cluster by the authorities that a node shows.
             issued.certificate.push_str(&issuer.authorities);
         }
-        renewed.push((cluster_id, Pair::of(file), issued, days));
+        renewed.push(Renewed { cluster_id, pair: Pair::of(file), issued, days, old_id: old.id });
     }
     let (mut written, mut lines) = (Vec::new(), String::new());
-    for (cluster_id, pair, issued, days) in renewed {
+    for Renewed { cluster_id, pair, issued, days, old_id } in renewed {
         pair.write(&issued, true)?;
-        lines += &format!("renewed {}, valid for {days} days\n", pair.certificate.display());
-        written.push(Written { cluster_id, certificate: pair.certificate, key: pair.key });
+        let new = Written::of(cluster_id, pair)?;
+        let file = new.certificate.display();
+        lines += &format!(
+            "renewed {file}, {}; its id was {old_id}, and is {}\n",
+            new.validity(days),
+            new.id
+        );
+        written.push(new);
     }
     output.answer(&written, || lines)
 }

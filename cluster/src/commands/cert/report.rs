@@ -37,6 +37,8 @@ struct Shown {
     names: Vec<String>,
     authority: bool,
     serial: String,
+    /// For `quorate cert revoke`.
+    id: String,
     sha256: String,
     /// Unix seconds.
     not_before: i64,
@@ -64,6 +66,7 @@ fn shown(file: &Path, certificate: &Certificate) -> Shown {
         names: names(certificate),
         authority: certificate.is_authority,
         serial: certificate.serial.clone(),
+        id: certificate.id.to_string(),
         sha256: units::hex(&certificate.fingerprint),
         not_before: certificate.not_before,
         not_after: certificate.not_after,
@@ -100,6 +103,7 @@ fn text(shown: &Shown) -> String {
     }
     line("valid", &format!("{} to {}, {left}", date(shown.not_before), date(shown.not_after)));
     line("issuer", &shown.issuer);
+    line("id", &shown.id);
     line("sha256", &shown.sha256);
     text
 }

@@ -1,4 +1,4 @@
-//! A principal loses its permissions (G12), also at the nodes that only relay its reads.
+//! A principal loses its permissions or its certificate (G12), also at the nodes that only relay its reads.
 
 use anyhow::{Context as _, Result};
 use quorate_client::{Client, Consistency, ErrorKind, TailEvent, Tailer};
@@ -19,9 +19,17 @@ pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
     let site = &admin.site;
     let name = format!("guest-{}", admin.context.world.recorder.process());
     admin.run(&format!("access add {name} --allow read,append:{OWN_LOGS}*")).await?;
-    let token = admin.run(&format!("access token {name} --valid 1h")).await?;
     let guest = Client::builder().endpoints(site.urls()).ca_file(site.own("ca.pem"));
-    let guest = guest.token(token.trim()).build()?;
+    let (guest, revocation) = if admin.context.seed().one_in(2) {
+        admin.run(&format!("cert client {name} --dir {}", site.own("").display())).await?;
+        let file = site.own(&format!("client-{name}.pem"));
+        let revocation = format!("cert revoke {}", file.display());
+        (guest.certificate_files(&file, file.with_extension("key")), revocation)
+    } else {
+        let token = admin.run(&format!("access token {name} --valid 1h")).await?;
+        (guest.token(token.trim()), format!("access revoke {name}"))
+    };
+    let guest = guest.build()?;
     let mut readers = Vec::new();
     for log in probes() {
         let last = guest.append(&log, ["before"]).await?.first_offset;
@@ -41,7 +49,7 @@ pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
         }
     }
 
-    admin.run(&format!("access revoke {name}")).await?;
+    admin.run(&revocation).await?;
     let root = site.client()?;
     for log in probes() {
         refused(&format!("appending to {log}"), guest.append(&log, ["revoked"]).await)?;

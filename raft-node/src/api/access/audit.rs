@@ -8,7 +8,7 @@ use quorate_state_machine::{
 };
 use serde_json::{Value, json};
 
-use super::table::Table;
+use super::{revocation::Revocation, table::Table};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -39,6 +39,7 @@ pub(super) fn record(
     origin: Option<&AccessOrigin>,
     before: &Table,
     changes: &[(PrincipalName, Option<Principal>)],
+    revocations: &[Revocation],
     enforced: bool,
     now_ms: u64,
 ) -> Batch {
@@ -60,6 +61,10 @@ pub(super) fn record(
     if let Some(origin) = origin {
         document["origin"] =
             json!({ "cluster_id": hex(&origin.cluster_id), "audit_offset": origin.audit_offset });
+    }
+    if !revocations.is_empty() {
+        let revoked = |it: &Revocation| json!({ "principal": it.principal.as_str(), "id": it.id.to_string() });
+        document["revoked_certificates"] = revocations.iter().map(revoked).collect();
     }
     let text = document.to_string();
     let record = RecordRef { value: text.as_bytes(), ..RecordRef::default() };

@@ -81,6 +81,7 @@ fn first_table(context: &Context) -> Option<AccessChange> {
         None,
         &Table::default(),
         &changes,
+        &[],
         true,
         context.access.clock.wall_ms(),
     );
@@ -104,7 +105,10 @@ fn next_copy(first: &Group, group: &Group) -> Option<AccessChange> {
     let read = |group: &Group| {
         let view: ReadView = group.view().ok()?;
         let (meta, principals) = view.principals().ok()?;
-        Some((meta, principals.into_iter().collect::<Rows>()))
+        // The rest of a row needs no new format level, so a group that lags in that still gets it.
+        let rows =
+            principals.into_iter().map(|(name, row)| (name, row.without_credential_history()));
+        Some((meta, rows.collect::<Rows>()))
     };
     let ((original, wanted), (copy, present)) = (read(first)?, read(group)?);
     if original.revision <= copy.revision {

@@ -1,22 +1,35 @@
 //! A call's credentials: a certificate, or a token in the header `authorization`.
 
-use quorate_proto::{ACTING_FOR, v1::ErrorKind};
+use quorate_proto::{ACTING_FOR, ACTING_FOR_CERTIFICATE, v1::ErrorKind};
 use quorate_state_machine::access::PrincipalName;
+use quorate_tls::presented::{CertificateId, Presented};
 use sha2::{Digest, Sha256};
 use tonic::{Extensions, Request, metadata::MetadataMap};
 
-use super::{super::errors::ApiError, table::Table};
-use crate::{api::relay::Relayed, connections::ClientInfo};
+use super::{
+    super::errors::ApiError,
+    table::{KnownToken, Table},
+    uses::{Use, Uses, is_time_to_note},
+};
+use crate::{
+    api::relay::Relayed,
+    connections::{ClientInfo, secure::Peer},
+    runtime::{self, Instant},
+};
 
 /// Credentials that are not checked yet. A stream keeps them, and authorizes each request separately.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// The principal that the connection's certificate names.
-    certificate: Option<PrincipalName>,
+    /// The other end of the connection, with its certificate.
+    peer: Option<Peer>,
+    /// When a call with a token began.
+    began: Option<Instant>,
     /// The token's hash. `Err`: the header holds none.
     token: Option<Result<[u8; 32], ()>>,
     /// The principal for which the caller wants to act. `Err`: the header names none.
     acting_for: Option<Result<PrincipalName, ()>>,
+    /// The certificate that this principal has presented to the caller.
+    acting_for_certificate: Option<Result<Presented, ()>>,
     pub(super) relayed: Option<Relayed>,
 }
 
@@ -33,8 +46,7 @@ impl Credentials {
 
     /// Not generic, so that it is compiled once for all types of requests.
     fn of_parts(metadata: &MetadataMap, extensions: &Extensions) -> Self {
-        let info = extensions.get::<ClientInfo>();
-        let certificate = info.and_then(|info| info.peer.principal());
+        let peer = extensions.get::<ClientInfo>().map(|info| info.peer.clone());
         let token = metadata.get("authorization").map(|header| {
             let header = header.to_str().map_err(drop)?;
             let (scheme, token) = header.split_once(' ').ok_or(())?;
@@ -44,7 +56,29 @@ impl Credentials {
         let acting_for = metadata
             .get(ACTING_FOR)
             .map(|header| PrincipalName::new(header.to_str().map_err(drop)?).map_err(drop));
-        Self { certificate, token, acting_for, relayed: Relayed::of(metadata) }
+        let acting_for_certificate = acting_for
+            .as_ref()
+            .and_then(|_| metadata.get(ACTING_FOR_CERTIFICATE))
+            .map(|header| header.to_str().map_err(drop)?.parse::<Presented>().map_err(drop));
+        let began = token.is_some().then(runtime::now);
+        let relayed = Relayed::of(metadata);
+        Self { peer, began, token, acting_for, acting_for_certificate, relayed }
+    }
+
+    pub(super) fn peer(&self) -> Option<&Peer> {
+        self.peer.as_ref()
+    }
+
+    /// The id of the connection's certificate, if that names a principal.
+    pub(super) fn certificate_id(&self) -> Option<CertificateId> {
+        Some(self.peer()?.client_certificate()?.presented.id)
+    }
+
+    /// The certificate of the principal for which the caller wants to act, if it names one.
+    pub(super) fn acting_for_certificate(&self) -> Result<Option<Presented>, ApiError> {
+        let wrong =
+            |()| not_authenticated(&format!("the header `{ACTING_FOR_CERTIFICATE}` is invalid"));
+        self.acting_for_certificate.transpose().map_err(wrong)
     }
 
     /// The principal for which the caller wants to act, if any.
@@ -79,23 +113,50 @@ impl Credentials {
         matches!((&self.token, table.node_token), (Some(Ok(shown)), Some(known)) if *shown == known)
     }
 
+    /// Whether the call is a stream that has merely outlasted its token's replacement. A program that renews
+    /// its tokens on a schedule leaves such streams behind, and opens new ones when they are refused.
+    fn has_outlasted(&self, token: &KnownToken, now_ms: u64) -> bool {
+        let age_ms = self.began.map_or(0, |began| began.elapsed().as_millis() as u64);
+        let began_ms = now_ms.saturating_sub(age_ms);
+        let lifetime = token.lifetime;
+        if lifetime.ends_ms <= now_ms {
+            return began_ms < lifetime.ends_ms;
+        }
+        token.has_successor && lifetime.is_short() && began_ms < lifetime.warns_from_ms()
+    }
+
     /// The authenticated principal. A token takes precedence over a certificate, which may belong
     /// to the machine rather than the program.
-    pub(super) fn principal(&self, table: &Table, now_ms: u64) -> Result<PrincipalName, ApiError> {
-        match (&self.token, &self.certificate) {
-            (Some(Ok(hash)), _) => match table.tokens.get(hash) {
-                Some((name, expires)) if now_ms < expires.0 => Ok(name.clone()),
-                Some(_) => Err(not_authenticated(
-                    "the token has expired; `quorate access token` issues a new one",
-                )),
-                None => {
-                    Err(not_authenticated("the token is not known: it was revoked, or mistyped"))
+    pub(super) fn principal(
+        &self,
+        table: &Table,
+        uses: &Uses,
+        now_ms: u64,
+    ) -> Result<PrincipalName, ApiError> {
+        match (&self.token, self.peer().and_then(Peer::client_certificate)) {
+            (Some(Ok(hash)), _) => {
+                let Some(token) = table.tokens.get(hash) else {
+                    uses.note_unknown_token(*hash, now_ms);
+                    return Err(not_authenticated(
+                        "the token is not known: it was revoked, or mistyped",
+                    ));
+                };
+                let is_due = token.lifetime.warns_from_ms() <= now_ms;
+                let is_ignored = is_due && self.has_outlasted(token, now_ms);
+                if !is_ignored && is_time_to_note(&token.noted_ms, now_ms) {
+                    uses.note(Use::of_token(&token.principal, *hash, token.lifetime, now_ms));
                 }
-            },
+                if token.lifetime.ends_ms <= now_ms {
+                    return Err(not_authenticated(
+                        "the token has expired; `quorate access token` issues a new one",
+                    ));
+                }
+                Ok(token.principal.clone())
+            }
             (Some(Err(())), _) => Err(not_authenticated(
                 "the header `authorization` has to be `Bearer` with a token after it",
             )),
-            (None, Some(name)) => Ok(name.clone()),
+            (None, Some(certificate)) => Ok(certificate.principal.clone()),
             (None, None) => Err(not_authenticated(
                 "this cluster requires authentication: present a client certificate, or a token \
                  in the header `authorization`",

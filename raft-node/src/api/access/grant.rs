@@ -31,7 +31,7 @@ use tonic::Request as Call;
 
 use super::{
     super::{context::Deadline, errors::ApiError, levels},
-    Authorized, Context, Credentials, audit,
+    Authorized, Context, Credentials, audit, revocation,
     table::Table,
 };
 use crate::{connections::dial::Dialer, durable, membership::identity, raft::group::Role, runtime};
@@ -140,7 +140,11 @@ impl Request {
         if new.tokens.len() == MAX_TOKENS {
             new.tokens.remove(0);
         }
-        new.tokens.push(Token { hash: self.token, expires: TimestampMs(self.expires_ms) });
+        new.tokens.push(Token {
+            hash: self.token,
+            expires: TimestampMs(self.expires_ms),
+            issued: None,
+        });
         new
     }
 }
@@ -167,8 +171,8 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         revision: None,
         enforced: table.enforced,
         node_secret: rand::random(),
-        audit: Some(audit::record(&by, None, &table, &changes, table.enforced, now_ms)),
-        changes,
+        audit: Some(audit::record(&by, None, &table, &changes, &[], table.enforced, now_ms)),
+        changes: revocation::rows(&table, &changes, &[], group.state().level(), now_ms)?,
     };
     let command = Authorized { command: change.into(), answer: Some };
     context.execute(GroupId(0), command, Deadline::within(CHANGE)).await?;
@@ -263,7 +267,11 @@ mod tests {
     fn a_principal_keeps_its_limits_and_valid_tokens() {
         let request =
             Request { principal: name(), token: [9; 32], expires_ms: 5000, over: Arc::default() };
-        let token = |hash: u8, expires| Token { hash: [hash; 32], expires: TimestampMs(expires) };
+        let token = |hash: u8, expires| Token {
+            hash: [hash; 32],
+            expires: TimestampMs(expires),
+            issued: None,
+        };
         let mut old = Principal::default();
         old.quotas.appends_per_s = Some(7);
         old.tokens = (0..MAX_TOKENS as u8).map(|n| token(n, 2000)).collect();

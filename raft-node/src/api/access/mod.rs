@@ -5,7 +5,9 @@
 //! (`quorate_state_machine::access`), which is what a revocation relies on.
 //!
 //! - `credentials`: a call's credentials, a certificate or a token.
-//! - `needs`: the permissions that a request needs.
+//! - `certificates`: refuses revoked certificates; `revocation`: revokes them.
+//! - `uses`: the credentials in use that expire soon.
+//! - `needs`: the permissions that a request needs; `refusals`: what a caller without them is told.
 //! - `table`: the principals of the cluster, as this node has applied them.
 //! - `outdated`: refusals by rules that may lack the latest change.
 //! - `quota`: how much a principal appends.
@@ -14,8 +16,10 @@
 //! - `grant`: a new administrator, if all are lost.
 //! - `salvage`: who may read a salvaged node.
 //! - `audit`: the record of a change.
-//! - `service`: the RPCs that show and change principals.
+//! - `service`: the RPCs that show principals; `change`: the one that changes them.
 mod audit;
+mod certificates;
+mod change;
 mod copy;
 mod credentials;
 pub mod grant;
@@ -23,9 +27,12 @@ mod needs;
 mod outdated;
 mod ports;
 mod quota;
+mod refusals;
+mod revocation;
 mod salvage;
 mod service;
 mod table;
+mod uses;
 
 use std::{
     sync::{
@@ -36,12 +43,13 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use quorate_proto::{patterns, topics, v1::ErrorKind};
+use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{
     access::{Action, Principal, PrincipalName},
     command::{self, Command},
     outcome::Accepted,
 };
+use quorate_tls::presented::CertificateId;
 use tokio::sync::Notify;
 use tonic::Request;
 
@@ -52,7 +60,12 @@ pub use self::{
     ports::{Port, report as report_open_ports},
 };
 pub(super) use self::{needs::needs, outdated::GroupRules};
-use self::{quota::Spent, table::Table};
+use self::{
+    quota::Spent,
+    refusals::{check_delegate, not_allowed},
+    table::Table,
+    uses::Uses,
+};
 use super::{cluster_check, context::Context, errors::ApiError, relay::Relayed};
 use crate::{
     clock::{BootInstant, Clock},
@@ -79,6 +92,7 @@ pub struct Access {
     /// Until when the table was proven to be the cluster's, microseconds since boot; 0: never.
     proven_us: AtomicU64,
     spent: Spent,
+    uses: Uses,
     /// What `--grant-admin` has asked for. Its token can read here while the change waits for a majority.
     granted: OnceLock<grant::Request>,
     /// On a salvaged node, this decides instead of the table.
@@ -94,6 +108,8 @@ pub struct Caller {
     shown: Option<PrincipalName>,
     /// The hash of the token that it presented.
     token: Option<[u8; 32]>,
+    /// The client certificate that it presented.
+    certificate: Option<CertificateId>,
     /// Set if another node has relayed the call.
     pub(super) relayed: Option<Relayed>,
 }
@@ -108,7 +124,16 @@ pub struct Authorized<A> {
 
 impl Caller {
     fn unrestricted(shown: Option<PrincipalName>) -> Self {
-        Self { principal: None, shown, token: None, relayed: None }
+        Self { principal: None, shown, token: None, certificate: None, relayed: None }
+    }
+
+    /// Adds how its call has arrived.
+    fn arriving_with(self, credentials: &Credentials) -> Self {
+        Self {
+            certificate: credentials.certificate_id(),
+            relayed: credentials.relayed.clone(),
+            ..self
+        }
     }
 
     /// The author of a change.
@@ -141,42 +166,6 @@ impl Caller {
     }
 }
 
-fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError {
-    // Command lines of every release turn this message into a rule to add, and only `read` exists at every format level.
-    let (action, narrower) = match action {
-        Action::View => (Action::Read, "; for this call, the action view is enough"),
-        action => (*action, ""),
-    };
-    let on_log = |log: &str| match (patterns::topic_in(log), topics::split_name(log)) {
-        (Some(topic), _) => {
-            format!(
-                "{action} on all partitions of topic {topic:?}; the rule for that is {action}:{log}"
-            )
-        }
-        (None, Some((topic, _))) if topics::is_topic_name(topic) => format!(
-            "{action} on log {log:?}; if that is a partition, the rule {action}:{} covers its topic",
-            patterns::of_topic(topic)
-        ),
-        _ => format!("{action} on log {log:?}"),
-    };
-    let what = log.map_or_else(|| action.to_string(), on_log);
-    ApiError::of(ErrorKind::NotAllowed, format!("no rule allows {principal:?} to {what}{narrower}"))
-}
-
-/// A delegate may use logs as any principal, but never gets a principal's power over the cluster.
-fn check_delegate(table: &Table, name: &PrincipalName, needs: &[Need<'_>]) -> Result<(), ApiError> {
-    if !table.principals.get(name).is_some_and(|p| p.may(Action::Delegate, None)) {
-        return Err(not_allowed(name.as_str(), &(Action::Delegate, None)));
-    }
-    match needs.iter().find(|(action, _)| !action.concerns_logs() || *action == Action::Replicate) {
-        Some((action, _)) => Err(ApiError::of(
-            ErrorKind::NotAllowed,
-            format!("a caller that acts for another principal can't {action}"),
-        )),
-        None => Ok(()),
-    }
-}
-
 impl Access {
     /// For a node with these settings. `clock` decides when tokens expire.
     #[must_use]
@@ -188,6 +177,7 @@ impl Access {
             table_replaced: Notify::new(),
             proven_us: AtomicU64::new(0),
             spent: Spent::default(),
+            uses: Uses::default(),
             granted: OnceLock::new(),
             salvage: OnceLock::new(),
         }
@@ -201,7 +191,7 @@ impl Access {
         if current.revision == revision {
             return Ok(current);
         }
-        let read = Arc::new(Table::read(&group.view()?)?);
+        let read = Arc::new(Table::read(&group.view()?, self.clock.wall_ms())?);
         *self.table.write() = read.clone();
         self.table_replaced.notify_waiters();
         Ok(read)
@@ -237,7 +227,7 @@ impl Access {
         Ok(caller
             .token
             .and_then(|hash| table.tokens.get(&hash))
-            .map_or(0, |(_, expires)| expires.0))
+            .map_or(0, |token| token.lifetime.ends_ms))
     }
 
     /// Whether calls without a principal are refused.
@@ -283,16 +273,14 @@ impl Access {
         request: &dyn Needs,
     ) -> Result<Caller, ApiError> {
         let caller = self.caller(context, credentials, request);
-        caller.map(|caller| Caller { relayed: credentials.relayed.clone(), ..caller }).inspect_err(
-            |error| {
-                let why = match error.0.kind() {
-                    ErrorKind::NotAuthenticated => "not_authenticated",
-                    ErrorKind::NotAllowed => "not_allowed",
-                    _ => return,
-                };
-                context.metrics.add(Name::AccessRefused, why, 1);
-            },
-        )
+        caller.map(|caller| caller.arriving_with(credentials)).inspect_err(|error| {
+            let why = match error.0.kind() {
+                ErrorKind::NotAuthenticated => "not_authenticated",
+                ErrorKind::NotAllowed => "not_allowed",
+                _ => return,
+            };
+            context.metrics.add(Name::AccessRefused, why, 1);
+        })
     }
 
     fn caller(
@@ -305,10 +293,12 @@ impl Access {
             return readers.caller(credentials, request.only_reads());
         }
         let table = self.table(context)?;
+        self.check_certificate(&table, credentials)?;
         if self.is_open(&table) {
             self.check_still_open(context, &table)?;
-            let shown =
-                request.is_audited().then(|| credentials.principal(&table, self.clock.wall_ms()));
+            let shown = request
+                .is_audited()
+                .then(|| credentials.principal(&table, &self.uses, self.clock.wall_ms()));
             return Ok(Caller::unrestricted(shown.and_then(Result::ok)));
         }
         let mut needs = Vec::new();
@@ -331,9 +321,13 @@ impl Access {
         let name = match relayed_for {
             Some(name) => name,
             None => {
-                let own = credentials.principal(&table, self.clock.wall_ms())?;
+                let own = credentials.principal(&table, &self.uses, self.clock.wall_ms())?;
                 match credentials.acting_for()? {
-                    Some(other) => check_delegate(&table, &own, &needs).map(|()| other)?,
+                    Some(other) => {
+                        check_delegate(&table, &own, &needs)?;
+                        self.check_delegated_certificate(&table, credentials, &other)?;
+                        other
+                    }
                     None => own,
                 }
             }
@@ -376,6 +370,7 @@ impl Access {
                 principal: Some(name),
                 shown: None,
                 token: credentials.token(),
+                certificate: None,
                 relayed: None,
             }),
         }

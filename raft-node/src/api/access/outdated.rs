@@ -31,7 +31,7 @@ impl Access {
         // Taken first, because the token may arrive right after the refusal.
         let revision = context.replicas.first().group().state().access_revision();
         let refusal = match self.caller(context, credentials, request) {
-            Ok(caller) => return Ok(Caller { relayed: credentials.relayed.clone(), ..caller }),
+            Ok(caller) => return Ok(caller.arriving_with(credentials)),
             Err(refusal) => refusal,
         };
         let may_be_outdated = match refusal.0.kind() {

@@ -1,15 +1,31 @@
 //! The principals of the cluster, as this node has applied them.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::atomic::AtomicU64};
 
 use quorate_state_machine::{
     access::{Principal, PrincipalName},
     store::ReadView,
-    types::{AccessRevision, TimestampMs},
+    types::AccessRevision,
     view::ViewError,
 };
+use quorate_tls::presented::CertificateId;
 use sha2::{Digest, Sha256};
 use tonic::metadata::AsciiMetadataValue;
+
+use super::{revocation, uses::Lifetime};
+
+/// A token without a time of issue counts as short-lived if it has less than this left.
+const SHORT_LIVED_MS: u64 = 2 * 86_400_000;
+
+/// A token of a principal.
+pub(super) struct KnownToken {
+    pub principal: PrincipalName,
+    pub lifetime: Lifetime,
+    /// The principal has another token that expires later.
+    pub has_successor: bool,
+    /// When its use was last noted, in milliseconds since the Unix epoch.
+    pub noted_ms: AtomicU64,
+}
 
 /// One version of the table.
 #[derive(Default)]
@@ -23,11 +39,13 @@ pub(super) struct Table {
     /// The secret that this node presents to others.
     pub node_header: Option<AsciiMetadataValue>,
     /// By the hash of the token.
-    pub tokens: HashMap<[u8; 32], (PrincipalName, TimestampMs)>,
+    pub tokens: HashMap<[u8; 32], KnownToken>,
+    /// Whether any principal has a revoked certificate.
+    has_revocations: bool,
 }
 
 impl Table {
-    pub(super) fn read(view: &ReadView) -> Result<Self, ViewError> {
+    pub(super) fn read(view: &ReadView, now_ms: u64) -> Result<Self, ViewError> {
         let (meta, principals) = view.principals()?;
         let mut this = Self { revision: meta.revision, enforced: meta.enforced, ..Self::default() };
         if meta.node_secret != [0; 32] {
@@ -37,11 +55,34 @@ impl Table {
         }
         for (name, principal) in principals {
             for token in &principal.tokens {
-                this.tokens.insert(token.hash, (name.clone(), token.expires));
+                let ends_ms = token.expires.0;
+                let assumed = (ends_ms.saturating_sub(now_ms) < SHORT_LIVED_MS).then_some(now_ms);
+                let starts_ms = token.issued.map(|at| at.0).or(assumed);
+                let known = KnownToken {
+                    principal: name.clone(),
+                    lifetime: Lifetime { starts_ms, ends_ms },
+                    has_successor: principal.tokens.iter().any(|other| other.expires.0 > ends_ms),
+                    noted_ms: AtomicU64::new(0),
+                };
+                this.tokens.insert(token.hash, known);
             }
+            this.has_revocations |= !principal.revoked_certificates.is_empty();
             this.principals.insert(name, principal);
         }
         Ok(this)
+    }
+
+    /// The principal with this name, unless it was removed.
+    pub(super) fn existing(&self, name: &PrincipalName) -> Option<&Principal> {
+        self.principals.get(name).filter(|principal| !principal.is_removed())
+    }
+
+    /// Whether this certificate of the principal is revoked.
+    pub(super) fn is_revoked(&self, name: &PrincipalName, id: CertificateId) -> bool {
+        let has_it = |principal: &Principal| {
+            principal.revoked_certificates.contains(&revocation::stored(id))
+        };
+        self.has_revocations && self.principals.get(name).is_some_and(has_it)
     }
 
     /// The owner of a token that these changes would give to another principal.
@@ -49,7 +90,7 @@ impl Table {
         changes.iter().find_map(|(name, new)| {
             let tokens = new.iter().flat_map(|new| &new.tokens);
             let mut owners = tokens.filter_map(|token| self.tokens.get(&token.hash));
-            owners.find(|(owner, _)| owner != name).map(|(owner, _)| owner.as_str())
+            owners.find(|known| known.principal != *name).map(|known| known.principal.as_str())
         })
     }
 }

@@ -181,6 +181,9 @@ table! {
         "Unconfirmed time above which the source refuses appends; only at a source with a bound on loss";
     TlsValid: Gauge "quorate_tls_certificate_valid" Seconds []
         "Time until this node's certificate expires; absent without one";
+    CredentialValid: Gauge "quorate_credential_valid" Seconds ["kind"]
+        "Time until the first token or client certificate in use at this node expires; present only \
+         while the alarm credential_expires or credential_expired is raised for that kind";
     TlsFailed: Counter "quorate_tls_handshakes_failed" None ["port"]
         "Incoming TLS handshakes that failed or timed out";
     PlaintextAccepted: Gauge "quorate_plaintext_accepted" None ["port"]

@@ -1,6 +1,6 @@
 //! Commands for the settings that a restore leaves to the operator.
 
-use quorate_kit::{shell, target};
+use quorate_kit::{access::RevokedCertificate, output::units, shell, target};
 use quorate_proto::{
     admin::v1::Principal,
     v1::{OnFull, Retention},
@@ -35,6 +35,12 @@ pub(super) fn access(principal: &Principal) -> Option<String> {
         principal.stored_bytes.map(|n| format!("--stored-bytes={n}B")),
     ];
     command("access add", &principal.name, rules.chain(limits.into_iter().flatten()).collect())
+}
+
+/// Revokes the certificates that a principal would otherwise accept again.
+pub(super) fn revocations(principal: &Principal) -> impl Iterator<Item = String> {
+    let revoked = RevokedCertificate::unexpired(principal, units::now_ms());
+    revoked.map(|certificate| target::qualify(&format!("quorate {}", certificate.subcommand())))
 }
 
 fn command(subcommand: &str, name: &str, mut words: Vec<String>) -> Option<String> {

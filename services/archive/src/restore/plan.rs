@@ -252,7 +252,8 @@ impl Plan {
                 );
             }
         } else {
-            let note = "survivors don't supply principals; add them with quorate access add";
+            let note = "survivors don't supply principals; add them with quorate access add, and \
+                        revoke their revoked certificates again";
             notes.push(quorate_kit::target::qualify(note));
         }
         logs.iter_mut().for_each(|log| log.lacks_rows &= log.needs_rows());

@@ -232,7 +232,9 @@ impl Done {
         let retention = |log: &Log| commands::retention(&log.name, log.info.retention.as_ref()?);
         let off = plan.logs.iter().filter(|_| !plan.resume_retention);
         let retention_commands = off.filter_map(retention).collect();
-        let access_commands = plan.principals.iter().filter_map(commands::access).collect();
+        let revocations = plan.principals.iter().flat_map(commands::revocations);
+        let grants = plan.principals.iter().filter_map(commands::access);
+        let access_commands = revocations.chain(grants).collect();
         let incomplete = plan.incomplete.iter().map(ToString::to_string).collect();
         let rounds = plan.archived.iter().flat_map(|archived| &archived.lost_rounds);
         let loss = |log: &Log| Some(format!("{}: {}", log.name, damage::describe(log)?));

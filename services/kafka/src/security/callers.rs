@@ -12,6 +12,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_client::{AccessToken, Client, Error, ErrorKind, WhoAmIResponse};
 use quorate_kit::{options::Global, sdk};
+use quorate_tls::{presented::Presented, trust::Accepted};
 use tokio::time::{self, Instant};
 
 use super::Rights;
@@ -23,19 +24,33 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// Clients without a connection are kept only up to this number. Each has connections to the nodes.
 const MAX_KEPT: usize = 64;
 
+/// A verified certificate. The nodes get it with each call, and know whether it is revoked.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Certified {
+    pub principal: String,
+    pub certificate: Presented,
+}
+
+impl Certified {
+    /// `None` if the certificate names no principal.
+    pub fn of(accepted: &Accepted) -> Option<Self> {
+        let principal = accepted.certificate.principal()?.to_owned();
+        Some(Self { principal, certificate: accepted.presented() })
+    }
+}
+
 pub(super) enum Credentials {
     /// The gateway's.
     Own,
     Token(AccessToken),
-    /// The principal that a verified certificate names.
-    Certified(String),
+    Certified(Certified),
 }
 
 #[derive(PartialEq, Eq, Hash)]
 enum Key {
     Own,
     Token([u8; 32]),
-    Certified(String),
+    Certified(Certified),
 }
 
 /// A caller whose credentials the cluster has accepted.
@@ -103,7 +118,12 @@ impl Callers {
     fn client(&self, credentials: &Credentials) -> Result<Client, Error> {
         match credentials {
             Credentials::Own => self.own(),
-            Credentials::Certified(principal) => self.acting_for(principal),
+            Credentials::Certified(Certified { principal, certificate }) => {
+                sdk::builder(&self.global)
+                    .acting_for(principal)
+                    .acting_for_certificate(*certificate)
+                    .build()
+            }
             Credentials::Token(token) => {
                 let global = self.global.clone();
                 let cluster = Global { certificate: None, key: None, token_file: None, ..global };
@@ -117,7 +137,7 @@ impl Callers {
         let key = match credentials {
             Credentials::Own => Key::Own,
             Credentials::Token(token) => Key::Token(token.sha256()),
-            Credentials::Certified(principal) => Key::Certified(principal.clone()),
+            Credentials::Certified(certified) => Key::Certified(certified.clone()),
         };
         let is_valid = |login: &&Arc<Login>| login.checked.lock().1.is_none();
         let known = self.known.lock().get(&key).filter(is_valid).cloned();

@@ -43,7 +43,7 @@ pub(crate) async fn authenticate(
     shared: &Shared,
 ) -> Result<Authenticated, Closed> {
     let without_sasl = match &peer.certified {
-        Some(principal) => Some(Credentials::Certified(principal.clone())),
+        Some(certified) => Some(Credentials::Certified(certified.clone())),
         None => (!shared.require_token).then_some(Credentials::Own),
     };
     let (limit, idle) = match without_sasl {

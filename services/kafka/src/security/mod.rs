@@ -7,7 +7,7 @@ mod rights;
 mod tls;
 
 pub(crate) use self::{
-    callers::{Callers, is_refusal},
+    callers::{Callers, Certified, is_refusal},
     login::{Authenticated, authenticate},
     rights::{Action, Rights},
     tls::Tls,

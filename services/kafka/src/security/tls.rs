@@ -4,17 +4,17 @@ use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use quorate_kit::{exit::Failure, options::Global};
 use quorate_tls::{
-    certificate::Certificate,
-    identity::{self, Identity},
+    UnixTime,
     material::{Files, Own},
     renewal::{Found, Renewal, Revocation},
     session::{self, Callers, Oldest, Protocol},
     trust::{Usage, explain},
+    witness::Witness,
 };
-use rustls::pki_types::CertificateDer;
 use tokio::{net::TcpStream, time};
 use tokio_rustls::TlsAcceptor;
 
+use super::callers::{Certified, Credentials};
 use crate::{
     args::KafkaArgs,
     connection::{self, Peer, Shared},
@@ -81,7 +81,7 @@ impl Tls {
         }
     }
 
-    /// Serves a connection until it ends, or its certificate is revoked.
+    /// Serves a connection until it ends, or its certificate is on the revocation list or nears its expiry.
     pub async fn serve(
         &self,
         stream: TcpStream,
@@ -89,25 +89,42 @@ impl Tls {
         shared: &Shared,
     ) -> Result<(), Closed> {
         let material = self.renewal.current();
-        let config = session::server(&material, self.callers, Protocol::Http2, Oldest::Tls12);
-        let mut config = config.map_err(|why| Closed::Because(why.to_string()))?;
+        let config =
+            session::witnessed_server(&material, self.callers, Protocol::Http2, Oldest::Tls12);
+        let (mut config, witness) = config.map_err(|why| Closed::Because(why.to_string()))?;
         // Kafka's protocol has no name for ALPN.
         config.alpn_protocols.clear();
         let accepting = TlsAcceptor::from(Arc::new(config)).accept(stream);
         let stream = time::timeout(HANDSHAKE_WITHIN, accepting).await.map_err(|_| Closed::Gone)?;
-        let stream = stream.map_err(failed_handshake)?;
+        let stream = match stream {
+            Ok(stream) => stream,
+            Err(error) => {
+                report_expired(&witness, shared).await;
+                return Err(failed_handshake(error));
+            }
+        };
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-        let certified = chain.first().map(principal).transpose()?;
-        let revoked = async {
+        let unnamed = || Closed::Because("its certificate names no principal".to_owned());
+        let certified =
+            witness.accepted().map(|it| Certified::of(it).ok_or_else(unnamed)).transpose()?;
+        let certificate = certified.as_ref().map(|certified| certified.certificate);
+        let outdated = async {
+            let connected = UnixTime::now().as_secs();
             let mut revocation = Revocation::new(self.renewal.clone());
             while !revocation.is_revoked(&chain, Usage::Client) {
+                if certificate
+                    .is_some_and(|it| it.warning_began(connected, UnixTime::now().as_secs()))
+                {
+                    return "its certificate expires soon, so it has to connect again with its current one";
+                }
                 time::sleep(RELOAD_EVERY).await;
             }
+            "its certificate was revoked"
         };
         let peer = Peer { address, encrypted: true, certified };
         tokio::select! {
             served = connection::serve(stream, &peer, shared) => served,
-            () = revoked => Err(Closed::Because("its certificate was revoked".to_owned())),
+            why = outdated => Err(Closed::Because(why.to_owned())),
         }
     }
 }
@@ -122,12 +139,9 @@ fn failed_handshake(error: io::Error) -> Closed {
     }
 }
 
-/// The same rule as at the nodes: a client of the cluster's own authority, or the common name from another one.
-fn principal(certificate: &CertificateDer<'_>) -> Result<String, Closed> {
-    let name = Certificate::parse(certificate).ok().and_then(|parsed| match parsed.identity {
-        Some(Identity::Client { name, .. }) => Some(name),
-        Some(Identity::Node { .. }) => None,
-        None => parsed.common_name.filter(|name| identity::is_name(name)),
-    });
-    name.ok_or_else(|| Closed::Because("its certificate names no principal".to_owned()))
+/// Presents an expired certificate to the cluster, which raises the alarm about it.
+async fn report_expired(witness: &Witness, shared: &Shared) {
+    let Some(certified) = witness.expired().and_then(Certified::of) else { return };
+    // A refusal is the expected answer, and the connection is closed after any other too.
+    let _ = shared.gateway.callers.log_in(&Credentials::Certified(certified)).await;
 }

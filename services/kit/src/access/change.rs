@@ -160,7 +160,7 @@ impl Access {
             Ok(request(change))
         };
         let (done, principal) = self.update(Some(name), edit).await?;
-        let ChangeAccessResponse { revision, unconfirmed_nodes, missing_groups } = done;
+        let ChangeAccessResponse { revision, unconfirmed_nodes, missing_groups, .. } = done;
         let is_extension = is_extension.get();
         Ok(Changed { principal, revision, unconfirmed_nodes, missing_groups, is_extension })
     }
@@ -194,7 +194,15 @@ impl Access {
                     // Otherwise the first change would lock everybody out, also the caller.
                     request.enforced.get_or_insert(table.enforced);
                     let allow_partial = request.allow_partial;
+                    let revokes_certificates = !request.revoke_certificates.is_empty();
                     match admin.change_access(request).await {
+                        Ok(done) if revokes_certificates && !done.certificates_revoked => {
+                            let what = "no certificate was revoked: that needs format level 14, \
+                                        and the leader runs a release before 0.9.0";
+                            return Err(Failure::refused(what).advise(
+                                "upgrade all nodes; quorate upgrade status shows what is missing",
+                            ));
+                        }
                         // A node before 0.9.0 reports a missing group like this.
                         Err(error) if allow_partial && error.effect() == Effect::Applied => {
                             self.output.note(&format!("! {}", error.message()));

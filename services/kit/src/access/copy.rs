@@ -5,7 +5,7 @@ use quorate_proto::admin::v1::AccessOrigin;
 use serde::Serialize;
 
 use super::{
-    Access, Plan, Selection, Snapshot,
+    Access, Plan, RevokedCertificate, Selection, Snapshot,
     plan::{Step, Withheld},
 };
 use crate::{
@@ -60,13 +60,19 @@ impl Access {
         let plan = Plan::make(source, &target, selection, units::now_ms());
         let mut revision = target.table.revision;
         let mut unconfirmed_nodes = Vec::new();
+        for some in plan.certificates_revoked.chunks(AT_A_TIME).filter(|_| !dry_run) {
+            let edit = |table: &GetAccessResponse| {
+                check_unchanged(table, revision).map(|()| (RevokedCertificate::request(some), ()))
+            };
+            let updated = self.update(Some(&some[0].principal), edit).await;
+            let (done, ()) =
+                updated.map_err(|failure| failure.at("copying revoked certificates"))?;
+            revision = done.revision;
+            unconfirmed_nodes = done.unconfirmed_nodes;
+        }
         for (index, steps) in plan.changes.chunks(AT_A_TIME).enumerate().filter(|_| !dry_run) {
-            // A later table may have a revocation that the plan would undo.
-            let edit = |table: &GetAccessResponse| match table.revision > revision {
-                true => {
-                    Err(Failure::refused("the principals were changed meanwhile").advise(REPEAT))
-                }
-                false => Ok((request(source, steps), ())),
+            let edit = |table: &GetAccessResponse| {
+                check_unchanged(table, revision).map(|()| (request(source, steps), ()))
             };
             let updated = self.update(Some(&steps[0].principal), edit).await;
             let (done, ()) = updated.map_err(|failure| match index * AT_A_TIME {
@@ -79,6 +85,14 @@ impl Access {
             }
         }
         Ok(Copied { dry_run, plan, enforced: target.table.enforced, unconfirmed_nodes })
+    }
+}
+
+/// A table after `revision` may have a revocation that the plan would undo.
+fn check_unchanged(table: &GetAccessResponse, revision: u64) -> Result<(), Failure> {
+    match table.revision > revision {
+        true => Err(Failure::refused("the principals were changed meanwhile").advise(REPEAT)),
+        false => Ok(()),
     }
 }
 
@@ -156,7 +170,9 @@ impl Copied {
         let changes =
             self.plan.changes.iter().map(|it| format!("{} is {}", it.principal, it.change));
         let withheld = self.plan.withheld.iter().map(|it| format!("{}: {}", it.principal, it.why));
-        let text = crate::findings::some_of(withheld.chain(changes));
+        let revoked = self.plan.certificates_revoked.iter();
+        let revoked = revoked.map(|it| format!("a certificate of {} is revoked", it.principal));
+        let text = crate::findings::some_of(withheld.chain(changes).chain(revoked));
         if text.is_empty() { "there is nothing to add".to_owned() } else { text }
     }
 
@@ -164,6 +180,9 @@ impl Copied {
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
+        for RevokedCertificate { principal, id } in &self.plan.certificates_revoked {
+            text += &format!("revoked   the certificate {id} of {principal}\n");
+        }
         for step in &self.plan.changes {
             text += &format!("{:<9} {}", step.change, step.principal);
             for (what, ids) in [("new", &step.tokens_added), ("revoked", &step.tokens_revoked)] {

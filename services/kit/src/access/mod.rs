@@ -5,8 +5,10 @@
 //! | `change` | reads the table, changes it, and repeats that after a concurrent change |
 //! | `history` | what the audit log tells about each principal and token |
 //! | `plan` | decides what a copy changes and withholds; no I/O |
+//! | `certificates` | revokes certificates, and decides which revocations a copy carries |
 //! | `copy` | carries out a plan, and reports it |
 
+mod certificates;
 mod change;
 mod copy;
 mod history;
@@ -18,6 +20,7 @@ use quorate_client::{Principal, TokenHash};
 use quorate_proto::patterns;
 
 pub use self::{
+    certificates::RevokedCertificate,
     change::{Access, Change, Changed},
     copy::Copied,
     history::Snapshot,
@@ -35,6 +38,16 @@ pub fn token_id(token: &TokenHash) -> String {
 #[must_use]
 pub fn has_action(principal: &Principal, action: &str) -> bool {
     principal.rules.iter().flat_map(|rule| &rule.actions).any(|named| named == action)
+}
+
+/// Whether the principal was removed, and is listed only for its revoked certificates.
+#[must_use]
+pub fn is_removed(principal: &Principal) -> bool {
+    let limits = [principal.appends_per_s, principal.bytes_per_s, principal.stored_bytes];
+    !principal.revoked_certificates.is_empty()
+        && principal.rules.is_empty()
+        && principal.tokens.is_empty()
+        && limits == [None; 3]
 }
 
 /// Whether this is an administrator or a runner. Each site has its own.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_client::{Principal, TokenHash};
 use serde::Serialize;
 
-use super::{Snapshot, is_operator, token_id};
+use super::{RevokedCertificate, Snapshot, certificates, is_operator, is_removed, token_id};
 
 /// The cluster's limit for one principal.
 const MAX_TOKENS: usize = 8;
@@ -30,11 +30,19 @@ pub struct Selection {
     pub overwrite: Vec<String>,
 }
 
+impl Selection {
+    pub(super) fn includes(&self, name: &String) -> bool {
+        (self.only.is_empty() || self.only.contains(name)) && !self.except.contains(name)
+    }
+}
+
 /// What a copy does.
 #[derive(Default, Serialize)]
 pub struct Plan {
     /// Revocations come first.
     pub(super) changes: Vec<Step>,
+    /// These come before the changes.
+    pub certificates_revoked: Vec<RevokedCertificate>,
     pub(super) withheld: Vec<Withheld>,
     /// Administrators and runners.
     pub(super) skipped: Vec<String>,
@@ -78,7 +86,7 @@ impl Plan {
         let mut plan = Self::default();
         for name in theirs.keys().chain(ours.keys()).copied().collect::<BTreeSet<&String>>() {
             let is_named = selection.only.contains(name);
-            if (is_named || selection.only.is_empty()) && !selection.except.contains(name) {
+            if selection.includes(name) {
                 let case = Case {
                     source,
                     target,
@@ -92,6 +100,8 @@ impl Plan {
                 case.decide(&mut plan);
             }
         }
+        plan.certificates_revoked =
+            certificates::missing(source, target, selection, now_ms, &mut plan.withheld);
         plan.changes.sort_by_key(|step| !step.revokes());
         plan
     }
@@ -114,7 +124,8 @@ impl Plan {
 }
 
 fn by_name(snapshot: &Snapshot) -> BTreeMap<&String, &Principal> {
-    snapshot.table.principals.iter().map(|principal| (&principal.name, principal)).collect()
+    let existing = snapshot.table.principals.iter().filter(|principal| !is_removed(principal));
+    existing.map(|principal| (&principal.name, principal)).collect()
 }
 
 /// Whether both have the same permissions and limits.

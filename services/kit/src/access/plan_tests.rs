@@ -134,3 +134,38 @@ fn a_trimmed_audit_log_admits_only_what_is_recent() {
     assert!(Plan::make(&eu, &us, &Selection::default(), 2 * NOW_MS).needs_overwrite("app"));
     assert_eq!(us.copy(&eu), (app("read", &[1]), 0));
 }
+
+#[test]
+fn revoked_certificates_are_copied_for_every_principal_until_they_expire() {
+    let id = |number: u64, ends_ms: u64| format!("{number:016x}-{}", ends_ms / 1000);
+    let revoke = |cluster: &mut Snapshot, ids: Vec<String>| {
+        cluster.table.principals[0].revoked_certificates = ids;
+    };
+    let [mut eu, mut us] = clusters();
+    eu.set(app("admin", &[]));
+    us.set(app("admin", &[]));
+    revoke(&mut eu, vec![id(1, NOW_MS), id(2, NOW_MS), id(3, NOW_MS - 1000)]);
+    revoke(&mut us, vec![id(1, NOW_MS)]);
+    let plan = Plan::make(&eu, &us, &Selection::default(), NOW_MS);
+    let copied: Vec<_> = plan.certificates_revoked.iter().map(|it| it.id.clone()).collect();
+    assert_eq!(copied, [id(2, NOW_MS)]);
+
+    revoke(&mut us, (100..163).map(|number| id(number, NOW_MS)).collect());
+    let plan = Plan::make(&eu, &us, &Selection::default(), NOW_MS);
+    assert_eq!((plan.certificates_revoked.len(), plan.withheld.len()), (1, 1));
+}
+
+#[test]
+fn a_principal_that_only_has_revoked_certificates_left_counts_as_removed() {
+    let [mut eu, mut us] = clusters();
+    eu.set(app("read", &[1]));
+    us.copy(&eu);
+    eu.set(None);
+    let revoked_certificates = vec![format!("{:016x}-{}", 1, NOW_MS / 1000)];
+    eu.table.principals.push(Principal {
+        name: "app".into(),
+        revoked_certificates,
+        ..Principal::default()
+    });
+    assert_eq!(us.copy(&eu), (None, 0));
+}

@@ -175,6 +175,19 @@ impl Checks<'_> {
             self.harm(report, what)
                 .fix(self.with_source(format!("access copy --principal {name}")));
         }
+        for certificate in &plan.certificates_revoked {
+            let name = &certificate.principal;
+            let what = format!(
+                "the certificate {} of {name} is revoked only at the source",
+                certificate.id
+            );
+            let namesake = self.mirror.principals.as_ref().and_then(|ours| find(ours, name));
+            // Each site has its own operators, usually with certificates of its own authority.
+            let is_application =
+                namesake.is_some_and(|it| !it.rules.is_empty() && !is_operator(it));
+            let finding = if is_application { self.harm(report, what) } else { report.warn(what) };
+            finding.fix(self.mirror.command(certificate.subcommand()));
+        }
         plan
     }
 }

@@ -1,0 +1,354 @@
+//! The RPC that changes principals, and waits until the groups and members have the change.
+
+use std::time::Duration;
+
+use quorate_proto::{
+    admin::v1 as wire,
+    groups::name_groups,
+    v1::{Effect, ErrorKind},
+};
+use quorate_state_machine::{
+    access::{Action, Principal, PrincipalName, Quotas, Token},
+    command::AccessChange,
+    level::FormatLevel,
+    limits::{MAX_RULES, MAX_TOKENS},
+    planted,
+    types::{AccessRevision, GroupId, TimestampMs},
+};
+
+use super::{
+    super::{admin::Admin, context::Deadline, errors::ApiError, levels},
+    Caller, Table, audit, revocation,
+    service::{ANSWER_WITHIN, rule},
+};
+use crate::{
+    api::context::Context,
+    peer::transport::PeerAddress,
+    raft::group::{Group, Role},
+    runtime,
+};
+
+/// How often to check while a change spreads.
+const POLL: Duration = Duration::from_millis(20);
+
+/// How long a change that forbids nothing waits for groups and members.
+const GRANT_WITHIN: Duration = Duration::from_secs(5);
+
+fn principal(wire: &wire::Principal) -> Result<(PrincipalName, Principal), ApiError> {
+    let name = PrincipalName::new(&wire.name)?;
+    let token = |token: &wire::Token| {
+        let hash = token.sha256.as_ref().try_into();
+        let hash =
+            hash.map_err(|_| ApiError::invalid("a token is given by its SHA-256, 32 bytes"))?;
+        Ok::<_, ApiError>(Token { hash, expires: TimestampMs(token.expires_ms), issued: None })
+    };
+    for (what, count, most) in
+        [("rules", wire.rules.len(), MAX_RULES), ("tokens", wire.tokens.len(), MAX_TOKENS)]
+    {
+        if count > most {
+            let message =
+                format!("{name} would have {count} {what}; a principal has at most {most}");
+            return Err(ApiError::invalid(message).limited_by(what, most as u64));
+        }
+    }
+    let principal = Principal {
+        rules: wire.rules.iter().map(rule).collect::<Result<_, _>>()?,
+        tokens: wire.tokens.iter().map(token).collect::<Result<_, _>>()?,
+        quotas: Quotas {
+            appends_per_s: wire.appends_per_s,
+            bytes_per_s: wire.bytes_per_s,
+            stored_bytes: wire.stored_bytes.filter(|limit| *limit > 0),
+        },
+        revoked_certificates: Vec::new(),
+    };
+    Ok((name, principal))
+}
+
+/// Refuses a change that would give anybody more than the caller has. The change takes effect only on this `table`.
+/// Apply checks most of this again, from [`FormatLevel::SEALS`] on.
+fn check_giver(
+    (table, configured): (&Table, &[PrincipalName]),
+    caller: &Caller,
+    changes: &[(PrincipalName, Option<Principal>)],
+    enforced: bool,
+) -> Result<(), ApiError> {
+    let refuse = |why: String| Err(ApiError::of(ErrorKind::NotAllowed, why));
+    let Some(name) = &caller.principal else {
+        // It was authorized before the rules were enforced.
+        let is_first = caller.shown.as_ref().and_then(|name| table.principals.get(name));
+        return match table.enforced && !is_first.is_some_and(Principal::is_administrator) {
+            true => refuse("the rules are enforced now: show who calls, and repeat it".to_owned()),
+            false => Ok(()),
+        };
+    };
+    let Some(giver) = table.principals.get(name).filter(|giver| !giver.is_administrator()) else {
+        return Ok(());
+    };
+    if enforced != table.enforced {
+        return refuse(format!(
+            "{name} is no administrator, so it can't switch the rules on or off"
+        ));
+    }
+    for (other, new) in changes {
+        if configured.contains(other) {
+            return refuse(format!(
+                "{other} is in auth.administrators, so only an administrator can change it"
+            ));
+        }
+        if let Some(limit) = giver.limit_exceeded_by(table.principals.get(other), new.as_ref()) {
+            return refuse(match new {
+                Some(_) => format!(
+                    "{other} would have a higher {limit} than {name} may give, or none. Give it one that is no higher"
+                ),
+                None => format!(
+                    "removing {other} would lift the limit on its logs, which {name} may not do. Take its \
+                     rules and tokens away instead, or ask an administrator"
+                ),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Later copies trust the origins in the audit log, so only an administrator may state one.
+fn check_origin(
+    table: &Table,
+    caller: &Caller,
+    origin: &wire::AccessOrigin,
+) -> Result<(), ApiError> {
+    if origin.cluster_id.len() != 16 {
+        return Err(ApiError::invalid("the cluster id of an origin has 16 bytes"));
+    }
+    match &caller.principal {
+        Some(name) if !table.principals.get(name).is_some_and(Principal::is_administrator) => {
+            let why = format!("{name} is no administrator, so it can't copy principals");
+            Err(ApiError::of(ErrorKind::NotAllowed, why))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a change only adds tokens, which the groups never check. It may drop expired ones.
+fn only_adds_tokens(
+    table: &Table,
+    changes: &[(PrincipalName, Option<Principal>)],
+    now: TimestampMs,
+) -> bool {
+    changes.iter().all(|(name, new)| {
+        table.principals.get(name).zip(new.as_ref()).is_some_and(|(old, new)| {
+            let is_kept = |token: &Token| token.expires <= now || new.tokens.contains(token);
+            old.rules == new.rules
+                && old.quotas == new.quotas
+                && old.tokens.iter().all(is_kept)
+                && new.tokens.iter().any(|token| !old.tokens.contains(token))
+        })
+    })
+}
+
+/// The groups that are not known to have this revision of the table. A group may be split just
+/// before it gets the change, and its child then lacks it, so the groups are counted last.
+async fn groups_without(context: &Context, revision: AccessRevision) -> Vec<u32> {
+    let replicas = &context.replicas;
+    let has = |group: &Group| group.state().access_revision() >= revision;
+    if replicas.placement().is_none() {
+        let current = replicas.local_groups().into_iter().filter(has);
+        let current: Vec<GroupId> = current.map(|group| group.id).collect();
+        return replicas.ids().filter(|id| !current.contains(id)).map(|id| id.0).collect();
+    }
+    if planted::is("revocation_waits_for_local_groups") {
+        let behind = replicas.local_groups().into_iter().filter(|group| !has(group));
+        return behind.map(|group| group.id.0).collect();
+    }
+    let known = replicas.group_count();
+    let reports = context.placement.survey(|survey| survey.has_all_groups(known)).await.groups;
+    let count = reports.values().map(|(_, group)| group.latest_child + 1).fold(known, u32::max);
+    let lacks =
+        |id: &u32| reports.get(id).is_none_or(|(_, group)| group.access_revision < revision.0);
+    (0..count).filter(lacks).collect()
+}
+
+impl Admin {
+    pub(in crate::api) async fn change_access(
+        &self,
+        caller: Caller,
+        request: wire::ChangeAccessRequest,
+        deadline: Deadline,
+    ) -> Result<wire::ChangeAccessResponse, ApiError> {
+        let context = &*self.context;
+        let group = context.replicas.first().group();
+        if group.role() != Role::Leader {
+            return Err(ApiError::not_leader(group.leader(), Effect::None));
+        }
+        let revocations = revocation::parse(&request.revoke_certificates)?;
+        let certificates_revoked = !revocations.is_empty();
+        if certificates_revoked {
+            // Only group 0 stores revocations.
+            let what = "revoking a certificate";
+            levels::needs(context, GroupId(0), FormatLevel::SAFEGUARDS, what).await?;
+        }
+        levels::needs(context, GroupId(0), FormatLevel::ACCESS, "a change of principals").await?;
+        let table = context.access.table(context)?;
+        let set = request.set.iter().map(|wire| {
+            let (name, mut new) = principal(wire)?;
+            if wire.stored_bytes.is_none() {
+                // Programs of earlier releases don't know this limit, and must not take it away.
+                let old = table.principals.get(&name);
+                new.quotas.stored_bytes = old.and_then(|old| old.quotas.stored_bytes);
+            }
+            Ok((name, Some(new)))
+        });
+        let remove = request.remove.iter().map(|name| Ok((PrincipalName::new(name)?, None)));
+        let changes: Vec<_> = set.chain(remove).collect::<Result<_, ApiError>>()?;
+        let new = || changes.iter().filter_map(|(_, new)| new.as_ref());
+        let limits_storage = new().any(|new| new.quotas.stored_bytes.is_some());
+        let names = |action| new().any(|new| new.names(action));
+        let used = [
+            (limits_storage, FormatLevel::CURSORS, "a limit on stored bytes"),
+            (names(Action::Replicate), FormatLevel::MIRRORS, "the action replicate"),
+            (names(Action::Delegate), FormatLevel::KAFKA, "the action delegate"),
+            (names(Action::View), FormatLevel::SAFEGUARDS, "the action view"),
+            (new().any(|new| new.names_a_topic()), FormatLevel::SAFEGUARDS, "a rule about a topic"),
+        ];
+        for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {
+            // All groups get the table, and none may find something in it that it does not know.
+            levels::needs(context, GroupId(0), level, what).await?;
+            // With placement, a group on other nodes gets the table once it has this level too.
+            for group in context.replicas.local_groups() {
+                if group.state().level() < level {
+                    return Err(ApiError::unsupported(format!(
+                        "group {} has format level {}, and {what} needs level {level}",
+                        group.id,
+                        group.state().level(),
+                    )));
+                }
+            }
+        }
+        if changes.is_empty() && !certificates_revoked && request.enforced.is_none() {
+            return Err(ApiError::invalid("the request changes nothing"));
+        }
+        if let Some(owner) = table.robbed(&changes) {
+            let message = format!("a token in the request belongs to {owner:?}: issue a new one");
+            return Err(ApiError::invalid(message));
+        }
+        let expected = request.expected_revision.map_or(table.revision, AccessRevision);
+        let enforced = request.enforced.unwrap_or(table.enforced || expected == AccessRevision(0));
+        if expected != table.revision {
+            let (expected, actual) = (expected.0, table.revision.0);
+            let why =
+                format!("the principals were changed meanwhile: revision {actual}, not {expected}");
+            return Err(ApiError::of(ErrorKind::Conflict, why));
+        }
+        let configured = &context.access.settings.administrators;
+        let now_ms = context.access.clock.wall_ms();
+        let rows = revocation::rows(&table, &changes, &revocations, group.state().level(), now_ms)?;
+        check_giver((&table, configured), &caller, &rows, enforced)?;
+        revocation::check_caller_remains(&table, &caller, &revocations)?;
+        let origin = request.origin.as_ref();
+        origin.map_or(Ok(()), |origin| check_origin(&table, &caller, origin))?;
+        let audit = audit::record(
+            caller.author(),
+            origin,
+            &table,
+            &changes,
+            &revocations,
+            enforced,
+            now_ms,
+        );
+        // The groups check neither tokens nor certificates.
+        let concerns_no_group = match changes.is_empty() {
+            true => certificates_revoked,
+            false => only_adds_tokens(&table, &rows, TimestampMs(now_ms)),
+        };
+        let allow_partial =
+            request.allow_partial || enforced == table.enforced && concerns_no_group;
+        let change = AccessChange {
+            expected,
+            revision: None,
+            enforced,
+            node_secret: rand::random(),
+            changes: rows,
+            audit: Some(audit),
+        };
+        let command = caller.asks(change);
+        let (_, (revision, _)) = context.execute(GroupId(0), command, deadline).await?;
+        let has_spare_time = allow_partial && deadline.left() > 2 * ANSWER_WITHIN;
+        let deadline = match allow_partial {
+            true => Deadline::within(GRANT_WITHIN.min(deadline.left() / 2)),
+            false => deadline,
+        };
+        let missing_groups = self.spread_to_groups(revision, deadline).await;
+        if !missing_groups.is_empty() && !allow_partial {
+            let mut error = ApiError::deadline(Effect::Applied);
+            error.0.set_effect(Effect::Applied);
+            error.0.message = format!(
+                "the change is made (revision {revision}), but {} did not have it before the \
+                 deadline; a group follows as soon as it has a leader",
+                name_groups(missing_groups)
+            );
+            return Err(error);
+        }
+        let unconfirmed_nodes = self.spread_to_members(revision, deadline, has_spare_time).await;
+        Ok(wire::ChangeAccessResponse {
+            revision: revision.0,
+            unconfirmed_nodes,
+            missing_groups,
+            certificates_revoked,
+        })
+    }
+
+    /// Waits until all groups have committed the change. Returns those that have not by the deadline.
+    async fn spread_to_groups(&self, revision: AccessRevision, deadline: Deadline) -> Vec<u32> {
+        let mut missing: Vec<u32> = (1..self.context.replicas.group_count()).collect();
+        while let Ok(found) =
+            runtime::timeout(deadline.left(), groups_without(&self.context, revision)).await
+        {
+            missing = found;
+            if missing.is_empty() || deadline.left() <= POLL {
+                break;
+            }
+            runtime::sleep(POLL).await;
+        }
+        missing
+    }
+
+    /// Waits for the members' replicas, and returns the members that did not confirm the change.
+    /// `has_spare_time`: the caller waits for longer than `deadline`, so they are asked at least once.
+    async fn spread_to_members(
+        &self,
+        revision: AccessRevision,
+        deadline: Deadline,
+        mut has_spare_time: bool,
+    ) -> Vec<u64> {
+        let context = &*self.context;
+        let mut missing: Vec<u64> = Vec::new();
+        for group in context.replicas.local_groups() {
+            missing.extend(group.members().nodes.into_keys());
+        }
+        missing.sort_unstable();
+        missing.dedup();
+        missing.retain(|node| *node != context.node_id);
+        // Answers need some time themselves.
+        while !missing.is_empty() && (has_spare_time || deadline.left() > ANSWER_WITHIN) {
+            has_spare_time = false;
+            let asked = missing.iter().map(|node| self.has(*node, revision));
+            let has = runtime::join_all(asked).await;
+            let mut has = has.into_iter();
+            missing.retain(|_| !has.next().unwrap_or_default());
+            if !missing.is_empty() {
+                runtime::sleep(POLL).await;
+            }
+        }
+        missing
+    }
+
+    async fn has(&self, node: u64, revision: AccessRevision) -> bool {
+        let listed = |group: &Group| Some(group.members().nodes.remove(&node)?.address.peer);
+        let address = self.context.replicas.local_groups().iter().find_map(listed);
+        let Some(address) = address else { return true };
+        let to = PeerAddress { node_id: node, address };
+        if self.peers.hello(&to, ANSWER_WITHIN).await.is_err() {
+            return false;
+        }
+        self.context.peer_facts.build(node).is_some_and(|build| build.access >= revision)
+    }
+}

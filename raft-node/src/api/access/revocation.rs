@@ -1,0 +1,201 @@
+//! Revoking certificates, and what else a change of principals keeps of their credentials.
+//!
+//! A request replaces a principal as a whole, and its sender may be a program that knows nothing of revoked
+//! certificates or times of issue. So the leader carries these over, and no request can take them away.
+
+use quorate_proto::admin::v1 as wire;
+use quorate_state_machine::{
+    access::{Principal, PrincipalName, RevokedCertificate},
+    level::FormatLevel,
+    limits::MAX_REVOKED_CERTIFICATES,
+    types::TimestampMs,
+};
+use quorate_tls::presented::CertificateId;
+
+use super::{ApiError, Caller, Table};
+
+/// How long a revocation outlasts its certificate, for nodes whose clocks are behind.
+const KEPT_AFTER_EXPIRY_MS: u64 = 7 * 86_400_000;
+
+/// Most revocations in one request, which has one audit record.
+const MAX_AT_A_TIME: usize = 256;
+
+/// A principal's new row; `None` removes it.
+type Row = (PrincipalName, Option<Principal>);
+
+/// A certificate that a request revokes.
+pub(super) struct Revocation {
+    pub principal: PrincipalName,
+    pub id: CertificateId,
+}
+
+pub(super) fn stored(id: CertificateId) -> RevokedCertificate {
+    RevokedCertificate { digest: id.digest, expires: TimestampMs(id.not_after * 1000) }
+}
+
+pub(super) fn id_of(revoked: &RevokedCertificate) -> CertificateId {
+    CertificateId { digest: revoked.digest, not_after: revoked.expires.0 / 1000 }
+}
+
+pub(super) fn parse(wanted: &[wire::CertificateRevocation]) -> Result<Vec<Revocation>, ApiError> {
+    if wanted.len() > MAX_AT_A_TIME {
+        let message = format!("one request can revoke at most {MAX_AT_A_TIME} certificates");
+        return Err(ApiError::invalid(message));
+    }
+    let parse = |wanted: &wire::CertificateRevocation| {
+        let id = wanted.id.parse::<CertificateId>();
+        let id = id.map_err(|why| ApiError::invalid(why.to_string()))?;
+        Ok(Revocation { principal: PrincipalName::new(&wanted.principal)?, id })
+    };
+    wanted.iter().map(parse).collect()
+}
+
+/// Refuses revocations after which the caller's certificate would be revoked. Only an administrator can
+/// change an administrator, so one always keeps a credential that has just worked.
+pub(super) fn check_caller_remains(
+    table: &Table,
+    caller: &Caller,
+    revocations: &[Revocation],
+) -> Result<(), ApiError> {
+    let Some(own) = caller.certificate.filter(|_| !revocations.is_empty()) else { return Ok(()) };
+    // Another administrator may have revoked it since this call was authorized.
+    let was_revoked = caller.principal.as_ref().is_some_and(|name| table.is_revoked(name, own));
+    if was_revoked || revocations.iter().any(|revocation| revocation.id == own) {
+        return Err(ApiError::invalid(format!(
+            "you would lock yourself out: this call presents the certificate {own}. Nothing was \
+             revoked. Get a new certificate first, and repeat the call with that one"
+        )));
+    }
+    Ok(())
+}
+
+/// The rows that these changes and revocations result in, in a group 0 with this format level.
+///
+/// # Errors
+/// A principal would have too many revoked certificates.
+pub(super) fn rows(
+    table: &Table,
+    changes: &[Row],
+    revocations: &[Revocation],
+    level: FormatLevel,
+    now_ms: u64,
+) -> Result<Vec<Row>, ApiError> {
+    let mut rows = changes.to_vec();
+    for Revocation { principal, .. } in revocations {
+        if rows.iter().all(|(name, _)| name != principal) {
+            rows.push((principal.clone(), table.principals.get(principal).cloned()));
+        }
+    }
+    let issued = (level >= FormatLevel::SAFEGUARDS).then_some(TimestampMs(now_ms));
+    for (name, new) in &mut rows {
+        let old = table.principals.get(&*name);
+        for token in new.iter_mut().flat_map(|new| &mut new.tokens) {
+            let known = old.and_then(|old| old.tokens.iter().find(|it| it.hash == token.hash));
+            token.issued = known.map_or(issued, |known| known.issued);
+        }
+        let revoked = revoked_certificates(name, old, revocations, now_ms)?;
+        if new.is_some() || !revoked.is_empty() {
+            new.get_or_insert_default().revoked_certificates = revoked;
+        }
+    }
+    Ok(rows)
+}
+
+fn revoked_certificates(
+    name: &PrincipalName,
+    old: Option<&Principal>,
+    revocations: &[Revocation],
+    now_ms: u64,
+) -> Result<Vec<RevokedCertificate>, ApiError> {
+    let mut revoked = old.map(|old| old.revoked_certificates.clone()).unwrap_or_default();
+    revoked.retain(|it| now_ms.saturating_sub(it.expires.0) < KEPT_AFTER_EXPIRY_MS);
+    for revocation in revocations.iter().filter(|revocation| revocation.principal == *name) {
+        if !revoked.contains(&stored(revocation.id)) {
+            revoked.push(stored(revocation.id));
+        }
+    }
+    if revoked.len() > MAX_REVOKED_CERTIFICATES {
+        let message = format!(
+            "{name} would have {} revoked certificates, and a principal has at most \
+             {MAX_REVOKED_CERTIFICATES}; each counts until a week after its expiry. Nothing was \
+             revoked. Move its programs to a new principal and revoke {name} as a whole, or use a \
+             revocation list (tls.crl)",
+            revoked.len()
+        );
+        let limit = MAX_REVOKED_CERTIFICATES as u64;
+        return Err(ApiError::invalid(message).limited_by("revoked_certificates", limit));
+    }
+    Ok(revoked)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_state_machine::access::Token;
+
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    fn name() -> PrincipalName {
+        PrincipalName::new("billing").unwrap()
+    }
+
+    /// Of a certificate that expires on day 100.
+    fn revocation(number: u8) -> Revocation {
+        let id = CertificateId { digest: [number; 8], not_after: 100 * 86_400 };
+        Revocation { principal: name(), id }
+    }
+
+    fn with_tokens(hashes: &[u8]) -> Option<Principal> {
+        let expires = TimestampMs(90 * DAY_MS);
+        let token = |hash: &u8| Token { hash: [*hash; 32], expires, issued: None };
+        Some(Principal { tokens: hashes.iter().map(token).collect(), ..Principal::default() })
+    }
+
+    /// Makes the change on this day, and returns the new row.
+    fn change(
+        table: &mut Table,
+        changes: &[Row],
+        revocations: &[Revocation],
+        day: u64,
+    ) -> Option<Principal> {
+        let rows = rows(table, changes, revocations, FormatLevel::SAFEGUARDS, day * DAY_MS);
+        let (name, new) = rows.unwrap().pop().unwrap();
+        table.principals.clear();
+        table.principals.extend(new.clone().map(|new| (name, new)));
+        new
+    }
+
+    #[test]
+    fn a_revocation_outlasts_every_change_until_a_week_after_the_expiry() {
+        let table = &mut Table::default();
+        let revoked = [stored(revocation(1).id)];
+        assert!(change(table, &[], &[revocation(1), revocation(1)], 1).unwrap().is_removed());
+        let added = change(table, &[(name(), with_tokens(&[7]))], &[], 2).unwrap();
+        assert!(!added.is_removed() && added.revoked_certificates == revoked);
+        let removed = change(table, &[(name(), None)], &[], 106).unwrap();
+        assert!(removed.is_removed() && removed.revoked_certificates == revoked);
+        assert_eq!(change(table, &[(name(), None)], &[], 107), None);
+    }
+
+    #[test]
+    fn a_principal_has_a_limited_number_of_revocations() {
+        let table = &mut Table::default();
+        let most: Vec<_> = (0..MAX_REVOKED_CERTIFICATES as u8).map(revocation).collect();
+        change(table, &[], &most, 1);
+        change(table, &[], &[revocation(0)], 1);
+        let refused = rows(table, &[], &[revocation(255)], FormatLevel::SAFEGUARDS, 0).unwrap_err();
+        assert!(refused.0.message.contains("at most 64"), "{refused:?}");
+    }
+
+    #[test]
+    fn a_token_keeps_its_time_of_issue_which_earlier_levels_lack() {
+        let table = &mut Table::default();
+        let first = [(name(), with_tokens(&[1]))];
+        assert_eq!(rows(table, &first, &[], FormatLevel::SPLITS, DAY_MS).unwrap(), first);
+        change(table, &first, &[], 1);
+        let tokens = change(table, &[(name(), with_tokens(&[1, 2]))], &[], 5).unwrap().tokens;
+        let days: Vec<_> = tokens.iter().map(|token| token.issued.unwrap().0 / DAY_MS).collect();
+        assert_eq!(days, [1, 5]);
+    }
+}
