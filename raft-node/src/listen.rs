@@ -2,8 +2,9 @@
 //! briefly for a network that comes up late, a host name that does not resolve yet, or a port that
 //! another process is about to release. While it waits it takes part in nothing.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{io, time::Duration};
 
+use quorate_tls::listen::{BACKLOG, reserve};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 
 use crate::{
@@ -18,9 +19,6 @@ pub(crate) const BIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
-
-/// Connections that may wait to be accepted; the system has its own limit, too.
-const BACKLOG: u32 = 1024;
 
 /// The node's reserved addresses. Callers are refused until [`Port::open`].
 #[derive(Debug)]
@@ -106,26 +104,16 @@ fn failed(what: &str, address: &str, error: &io::Error, code: ExitCode) -> Fatal
     Fatal::new(code, message)
 }
 
-async fn bind(address: &str) -> io::Result<TcpSocket> {
+/// Binds the first address of `host:port` that is available.
+pub(crate) async fn bind(address: &str) -> io::Result<TcpSocket> {
     let mut last = None;
     for address in lookup_host(address).await? {
-        match bind_to(address) {
+        match reserve(address) {
             Ok(socket) => return Ok(socket),
             Err(error) => last = Some(error),
         }
     }
     Err(last.unwrap_or_else(|| io::Error::other("the host name has no address")))
-}
-
-fn bind_to(address: SocketAddr) -> io::Result<TcpSocket> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    // Connections of the node's previous run may still be timing out on its port.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
 }
 
 #[cfg(test)]

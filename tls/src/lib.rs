@@ -10,6 +10,7 @@
 //! - `pinned`: connections to a cluster of which only the authority's hash is known.
 //! - `connector` (feature): connections of gRPC clients; `coalesce` sends their small writes together.
 //! - `line` (with `connector`): tells a slow connection from a dead one.
+//! - `listen` (with `connector`): the sockets of servers, for IPv4 and IPv6.
 //! - `authority` (feature): issues certificates.
 #[cfg(feature = "authority")]
 pub mod authority;
@@ -21,6 +22,8 @@ pub mod connector;
 pub mod identity;
 #[cfg(feature = "connector")]
 pub mod line;
+#[cfg(feature = "connector")]
+pub mod listen;
 pub mod material;
 pub mod pinned;
 pub mod presented;

@@ -38,3 +38,5 @@ pub mod shell;
 pub mod target;
 pub mod ttl;
 pub mod views;
+
+pub use quorate_tls::listen;
