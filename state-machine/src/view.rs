@@ -20,6 +20,9 @@ pub enum ViewError {
     /// The storage below failed.
     #[error("reading the state failed: {0}")]
     Storage(String),
+    /// The storage had to write before it could read, and the disk is full.
+    #[error("reading the state failed: {0}")]
+    DiskFull(String),
     /// What was read is damaged. It is never served.
     #[error("damaged state: {what}: {why}")]
     Corrupt {
@@ -45,7 +48,7 @@ impl ViewError {
         match self {
             Self::Corrupt { .. } => true,
             Self::Storage(why) => reports_bad_sector(why),
-            Self::Newer(_) => false,
+            Self::DiskFull(_) | Self::Newer(_) => false,
         }
     }
 

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{
-    GROUPS_DIR, LOG_DIR,
-    volume::{self, Volume},
-};
+pub use quorate_state_machine::store::is_disk_full;
+use quorate_state_machine::store::reports_full_disk;
+
+use super::{GROUPS_DIR, LOG_DIR, volume::Volume};
 use crate::member::NodeId;
 
 /// Appends are refused because these nodes are out of disk space.
@@ -24,9 +24,10 @@ pub fn refuses_appends(leader_is_full: bool, full: usize, voters: usize) -> bool
 }
 
 /// If `error` reports a full disk: a message that names the file system and says how to free space.
+/// `error` is the reason for an exit, which may have passed through openraft and is only text.
 #[must_use]
 pub fn explain(error: &str, data_dir: &Path) -> Option<String> {
-    if !volume::reports_full_disk(error) {
+    if !reports_full_disk(error) {
         return None;
     }
     let dir = concerned(error, data_dir);
@@ -54,6 +55,19 @@ fn concerned(message: &str, data_dir: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_disk_is_recognised_by_its_error_number_and_by_its_text() {
+        for (errno, full) in [(libc::ENOSPC, true), (libc::EDQUOT, true), (libc::EIO, false)] {
+            let error = std::io::Error::from_raw_os_error(errno);
+            assert_eq!(is_disk_full(&error), full, "{error}");
+            assert_eq!(reports_full_disk(&error.to_string()), full, "{error}");
+        }
+        // An error of RocksDB.
+        assert!(reports_full_disk(
+            "IO error: No space left on device: While appending to file: /d/7.sst"
+        ));
+    }
 
     #[test]
     fn the_log_and_the_groups_may_be_elsewhere() {

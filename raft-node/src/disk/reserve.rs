@@ -339,7 +339,7 @@ fn check(
             if let Err(error) = allocate(path, reserve) {
                 remove(path)?;
                 // Such a file system can't set space aside. The thresholds still apply.
-                can_allocate = volume::reports_full_disk(&error.to_string());
+                can_allocate = super::full::is_disk_full(&error);
             }
         }
         // Free the reserve before other writes fail.

@@ -99,14 +99,6 @@ fn mount_point(path: &Path) -> io::Result<PathBuf> {
     Ok(highest.to_owned())
 }
 
-/// Whether the text of an error reports a full disk. Errors of RocksDB, and those that have passed
-/// through openraft, are only text.
-#[must_use]
-pub fn reports_full_disk(error: &str) -> bool {
-    // strerror(3) of ENOSPC and EDQUOT.
-    ["No space left on device", "Disk quota exceeded"].iter().any(|said| error.contains(said))
-}
-
 /// Whether an entry is `lost+found`, where fsck puts recovered files. It may exist at any mount
 /// point. A regular file with that name is data.
 pub fn is_lost_and_found(entry: &DirEntry) -> io::Result<bool> {
@@ -146,18 +138,6 @@ mod tests {
             volume(31 * MIB, Some(0)).to_string(),
             format!("{said}, and has no free inodes")
         );
-    }
-
-    #[test]
-    fn a_full_disk_is_recognised_by_the_text_of_the_error() {
-        for (errno, full) in [(libc::ENOSPC, true), (libc::EDQUOT, true), (libc::EIO, false)] {
-            let error = io::Error::from_raw_os_error(errno).to_string();
-            assert_eq!(reports_full_disk(&error), full, "{error}");
-        }
-        // An error of RocksDB.
-        assert!(reports_full_disk(
-            "IO error: No space left on device: While appending to file: /d/7.sst"
-        ));
     }
 
     #[test]

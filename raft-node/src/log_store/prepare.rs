@@ -28,7 +28,7 @@ use super::{
     space::Pressure,
     spare::{Spare, ZeroPace},
 };
-use crate::disk::volume;
+use crate::disk::{full::is_disk_full, volume};
 
 /// Interval between attempts to allocate a segment on a full disk.
 pub(super) const FULL_DISK_RETRY: Duration = Duration::from_millis(100);
@@ -167,9 +167,7 @@ impl Preparer {
         shared.writes.advance();
         match spare {
             Ok(spare) => Ok(Some(spare)),
-            Err(Failure::Temporary(error))
-                if volume::reports_full_disk(&error.to_string()) && !shared.is_closing() =>
-            {
+            Err(Failure::Temporary(error)) if is_disk_full(&error) && !shared.is_closing() => {
                 if !was_waiting {
                     let dir = self.pool.dir.display();
                     tracing::error!(%error, %dir, "the Raft log is waiting for disk space");
@@ -279,7 +277,7 @@ impl Pool {
         let filled = self.allocate_spares(pressure);
         let lacks_space = match &filled {
             Ok(is_complete) => !is_complete,
-            Err(Failure::Temporary(error)) => volume::reports_full_disk(&error.to_string()),
+            Err(Failure::Temporary(error)) => is_disk_full(error),
             Err(Failure::Final(_)) => false,
         };
         self.shared.lacks_spare.store(lacks_space && self.ready().is_empty(), Ordering::Relaxed);

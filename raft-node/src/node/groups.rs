@@ -21,7 +21,7 @@ use super::{
 use crate::{
     api::{access, context::Context},
     clock::Clock,
-    disk::volume,
+    disk::full::is_disk_full,
     layout::KnownLayout,
     log_store::GroupLog,
     member::ReplicaId,
@@ -243,7 +243,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
                 Ok(state) => return Ok(state),
                 Err(error) => error,
             };
-            if attempt == FULL_DISK_ATTEMPTS || !volume::reports_full_disk(&error.to_string()) {
+            if attempt == FULL_DISK_ATTEMPTS || !is_disk_full(&error) {
                 break error;
             }
             attempt += 1;

@@ -16,7 +16,7 @@ use std::{
 };
 
 use quorate_proto::admin::v1::PlacementMap;
-use quorate_state_machine::types::GroupId;
+use quorate_state_machine::{store::StoreError, types::GroupId};
 
 use super::{
     assembly::storage,
@@ -62,7 +62,7 @@ fn empty(dir: &Path) -> io::Result<()> {
 
 impl<L: RaftLog + LogSize> Groups<L> {
     /// The newest map, or an older one that says the same about this node. Its effects on this node are durable.
-    async fn durable_map(&self) -> Result<Option<Arc<PlacementMap>>, String> {
+    async fn durable_map(&self) -> Result<Option<Arc<PlacementMap>>, StoreError> {
         let (context, me) = (&self.context, self.context.node_id);
         let Some(map) = context.replicas.placement() else { return Ok(None) };
         let mine = |map: &PlacementMap| -> Vec<_> {
@@ -71,7 +71,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
         let durable = context.placement.durable.lock().clone();
         if durable.is_none_or(|durable| mine(&durable) != mine(&map)) {
             let store = context.replicas.first().group().store();
-            runtime::blocking(move || store.flush()).await.map_err(|why| why.to_string())?;
+            runtime::blocking(move || store.flush()).await?;
             *context.placement.durable.lock() = Some(map.clone());
         }
         Ok(Some(map))
@@ -81,7 +81,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
     pub(super) async fn host(&self) -> Result<Option<Arc<PlacementMap>>, GroupError> {
         let map = match self.durable_map().await {
             Ok(map) => map,
-            Err(why) if volume::reports_full_disk(&why) => {
+            Err(why) if why.is_disk_full() => {
                 tracing::warn!("replicas start and stop when there is disk space: {why}");
                 return Ok(None);
             }

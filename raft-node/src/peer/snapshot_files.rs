@@ -23,7 +23,7 @@ use quorate_state_machine::view::ViewError;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::{
-    disk::volume::{free_bytes, reports_full_disk},
+    disk::{full::is_disk_full, volume::free_bytes},
     log_store::Disk,
     raft::snapshot_data::SnapshotDir,
 };
@@ -79,7 +79,7 @@ impl ReceiveError {
             Self::SourceDamaged(_) => Kind::SourceDamaged,
             Self::NoSpace { .. } => Kind::NoSpace,
             // Something else has used the space in the meantime.
-            Self::Io(e) if reports_full_disk(&e.to_string()) => Kind::NoSpace,
+            Self::Io(e) if is_disk_full(e) => Kind::NoSpace,
             Self::Io(_) => Kind::Io,
         };
         super::endpoint::error(kind, self.to_string())

@@ -20,13 +20,14 @@ use super::{
 use crate::{
     keys::{BATCH, Key},
     planted,
-    store::SegmentFiles,
+    store::{SegmentFiles, reports_full_disk},
     view::{View, ViewError, Visit, VisitKey},
 };
 
 fn storage(error: rocksdb::Error) -> ViewError {
     match error.kind() {
         ErrorKind::Corruption => ViewError::corrupt("a stored file", error.into_string()),
+        _ if reports_full_disk(error.as_ref()) => ViewError::DiskFull(error.into_string()),
         _ => ViewError::Storage(error.into_string()),
     }
 }

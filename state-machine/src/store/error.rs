@@ -32,7 +32,14 @@ pub enum StoreError {
     /// The stored state is damaged. It is never served, and has to come from another copy.
     #[error("the state in {} is damaged: {why}", dir.display())]
     Damaged { dir: PathBuf, why: String },
-    /// RocksDB failed for another reason, such as a full or failing disk.
+    /// RocksDB is out of disk space. It accepts writes again when there is some.
+    #[error("the state in {} failed: {why}", dir.display())]
+    DiskFull {
+        dir: PathBuf,
+        /// RocksDB's message.
+        why: String,
+    },
+    /// RocksDB failed for another reason, such as a failing disk.
     #[error("the state in {} failed: {why}", dir.display())]
     Failed {
         dir: PathBuf,
@@ -59,6 +66,37 @@ impl StoreError {
             _ => None,
         }
     }
+
+    /// Whether the cause is a full disk, or a quota that is used up.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        match self {
+            Self::DiskFull { .. } => true,
+            Self::Io { source, .. } => is_disk_full(source),
+            _ => false,
+        }
+    }
+}
+
+/// Whether the cause is a full disk, or a quota that is used up: by the error's number, or by the
+/// type of the store's error inside it.
+#[must_use]
+pub fn is_disk_full(error: &io::Error) -> bool {
+    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+        return true;
+    }
+    let Some(inner) = error.get_ref() else { return false };
+    inner.downcast_ref::<StoreError>().is_some_and(StoreError::is_disk_full)
+        || matches!(inner.downcast_ref::<ViewError>(), Some(ViewError::DiskFull(_)))
+}
+
+/// Whether a message reports a full disk. This is only for errors that have no number and no type,
+/// as those of RocksDB and openraft.
+#[must_use]
+pub fn reports_full_disk(message: &str) -> bool {
+    // strerror(3) of ENOSPC and EDQUOT.
+    let texts = ["No space left on device", "Disk quota exceeded"];
+    texts.iter().any(|text| message.contains(text))
 }
 
 impl From<StoreError> for ViewError {
@@ -69,6 +107,7 @@ impl From<StoreError> for ViewError {
                 Self::corrupt(format!("the state in {}", dir.display()), why)
             }
             StoreError::Newer { newer, .. } => newer.into(),
+            other if other.is_disk_full() => Self::DiskFull(other.to_string()),
             other => Self::Storage(other.to_string()),
         }
     }
@@ -81,6 +120,7 @@ pub(crate) fn view(dir: &Path) -> impl Fn(ViewError) -> StoreError {
             StoreError::Damaged { dir: dir.to_owned(), why: format!("{what}: {why}") }
         }
         ViewError::Storage(why) => StoreError::Failed { dir: dir.to_owned(), why },
+        ViewError::DiskFull(why) => StoreError::DiskFull { dir: dir.to_owned(), why },
         ViewError::Newer(newer) => StoreError::Newer { dir: dir.to_owned(), newer },
     }
 }
@@ -93,6 +133,29 @@ pub(crate) fn io(dir: &Path) -> impl Fn(io::Error) -> StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_disk_is_known_by_its_type_through_every_wrapper() {
+        let dir = Path::new("/d");
+        let full = || {
+            [
+                StoreError::DiskFull { dir: dir.to_owned(), why: "in other words".to_owned() },
+                io(dir)(io::ErrorKind::StorageFull.into()),
+                io(dir)(io::ErrorKind::QuotaExceeded.into()),
+            ]
+        };
+        for error in full() {
+            assert!(is_disk_full(&io::Error::other(error)));
+        }
+        for error in full() {
+            assert!(is_disk_full(&io::Error::other(ViewError::from(error))));
+        }
+        for error in full() {
+            assert!(view(dir)(error.into()).is_disk_full());
+        }
+        let named_alike = io(Path::new("/No space left on device"))(io::ErrorKind::NotFound.into());
+        assert!(!is_disk_full(&io::Error::other(named_alike)));
+    }
 
     #[test]
     fn a_failure_to_read_is_damage_only_where_the_store_is_damaged() {

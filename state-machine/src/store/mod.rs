@@ -6,7 +6,7 @@ mod pointer;
 pub(crate) mod segment_files;
 
 pub use self::{
-    error::StoreError,
+    error::{StoreError, is_disk_full, reports_full_disk},
     pointer::{
         LogSegment, Logged, MIN_LOGGED_BYTES, MIN_LOGGED_PACKED_BYTES, Pointer, SEGMENT_SUFFIX,
     },

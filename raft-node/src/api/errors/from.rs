@@ -121,7 +121,7 @@ impl From<ViewError> for ApiError {
                 "this replica found damage in its own data ({error}), and has no intact copy yet. \
                  Try again, or ask another node. `quorate verify --deep` checks all replicas"
             )),
-            ViewError::Storage(_) => Self::internal(format!(
+            ViewError::Storage(_) | ViewError::DiskFull(_) => Self::internal(format!(
                 "this replica could not read its own data ({error}). The data need not be damaged: \
                  ask another node, and check the disk of this one"
             )),

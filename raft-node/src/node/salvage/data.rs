@@ -18,7 +18,7 @@ use super::Progress;
 use crate::{
     api::salvage::is_elsewhere,
     config::Config,
-    disk::volume,
+    disk::full::is_disk_full,
     layout::KnownLayout,
     log_store::{FrozenLog, GroupLog, OpenError},
     member::ReplicaId,
@@ -119,7 +119,7 @@ impl Data {
                     this.states.insert(id, state);
                     this.salvaged.insert(id, salvaged);
                 }
-                Err(error) if volume::reports_full_disk(&error.to_string()) => {
+                Err(error) if is_disk_full(&error) => {
                     return Err(storage(&format!("group {id}"), error));
                 }
                 Err(_) if is_elsewhere(map.as_deref(), id, config.node_id) => this.absent.push(id),

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_state_machine::store::{is_disk_full, reports_full_disk};
 use uuid::Uuid;
 
 use crate::{
@@ -47,12 +48,15 @@ impl Scratch {
             Ok(Self { path })
         };
         create().map_err(|error: io::Error| {
+            if is_disk_full(&error) {
+                return out_of_space(parent);
+            }
             let why = format!(
                 "can't create a scratch directory in {}: {error}. With --scratch-dir, name an \
                  existing directory that the node's user can write to",
                 parent.display()
             );
-            explain_full_disk(Fatal::new(ExitCode::Config, why), parent)
+            Fatal::new(ExitCode::Config, why)
         })
     }
 }
@@ -75,9 +79,10 @@ fn remove(dir: &Path) -> io::Result<()> {
 
 /// Replaces the error by the operator's next steps if the volume of `dir` is full.
 pub(super) fn explain_full_disk(fatal: Fatal, dir: &Path) -> Fatal {
-    if !volume::reports_full_disk(&fatal.message) {
-        return fatal;
-    }
+    if reports_full_disk(&fatal.message) { out_of_space(dir) } else { fatal }
+}
+
+fn out_of_space(dir: &Path) -> Fatal {
     let volume = Volume::of(dir).map_or_else(|error| error.to_string(), |found| found.to_string());
     let why = format!(
         "out of disk space: {volume}. Salvaging needs {} MiB, and space for the records that the \

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use crate::{
-    disk::volume,
     observe::exit::{ExitCode, Fatal},
     replicas::Replicas,
     runtime,
@@ -23,7 +22,7 @@ pub async fn until_unwritable(replicas: &Replicas) -> Fatal {
             }
             // If flushes are only slow, this waits for one.
             if let Err(why) = runtime::blocking(move || store.flush()).await {
-                if volume::reports_full_disk(&why.to_string()) {
+                if why.is_disk_full() {
                     tracing::error!(group = group.id.0, %why, "the state is waiting for disk space");
                     continue;
                 }

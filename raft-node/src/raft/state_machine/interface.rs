@@ -30,7 +30,7 @@ use super::{
     to_log_id,
 };
 use crate::{
-    disk::volume,
+    disk::full::is_disk_full,
     log_store::GroupLog,
     raft::{
         log_storage::{RaftLog, term_of},
@@ -160,7 +160,7 @@ impl StateMachine {
             None => elsewhere().await,
         };
         while let Err(error) = &result
-            && volume::reports_full_disk(&error.to_string())
+            && error.is_disk_full()
             && !self.state.stopped.load(Ordering::Relaxed)
         {
             // Nothing was written. The store accepts writes again when there is space.
@@ -250,7 +250,7 @@ impl StateMachine {
             match runtime::blocking(move || work(&state)).await {
                 // Deleting this replica may be what frees the space.
                 done if self.state.stopped.load(Ordering::Relaxed) => return done,
-                Err(error) if volume::reports_full_disk(&error.to_string()) => {
+                Err(error) if is_disk_full(&error) => {
                     tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
                     self.state.stall.applies.advance();
                     runtime::sleep(FULL_DISK_RETRY).await;
@@ -363,7 +363,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
                     runtime::sleep(POSTPONE).await;
                 }
                 // An error would stop the core, and entries are applied meanwhile.
-                Err(error) if volume::reports_full_disk(&error.to_string()) => {
+                Err(error) if is_disk_full(&error) => {
                     let group = self.state.group.0;
                     tracing::warn!(group, %error, "the snapshot is postponed until there is space");
                     runtime::sleep(POSTPONE).await;
