@@ -269,6 +269,14 @@ impl Cluster {
         self.wait("a whole cluster", |c| c.quorate(&["status"]).status.success());
     }
 
+    /// Restarts a node that listens as before, and tells clients another address.
+    pub fn restart_advertising(&mut self, node: usize, address: &str) {
+        self.kill_node(node);
+        self.builder.machines[node - 1].node.advertise_client = address.to_owned();
+        self.builder.write(node - 1).expect("a file");
+        self.start_node(node);
+    }
+
     /// `kill -9`.
     pub fn kill_node(&mut self, node: usize) {
         self.nodes[node - 1].kill().expect("it runs");

@@ -295,6 +295,8 @@ fn with_placement_nodes_hand_their_replicas_on() {
     };
     refuses(&cluster, "placement pause", "no placement");
     refuses(&cluster, "placement enable --replicas 5", "need 5 nodes");
+    // The warning comes before the attempt.
+    refuses(&cluster, "placement enable --replicas 5", "warning: no node has a zone");
     cluster.ok(&["placement", "enable", "--wait", "1m"]);
     let plan = cluster.json(&["group", "split", "--until", "2", "--dry-run"]);
     assert!(plan["splits"][0]["group"] == 1 && plan["groups"] == 2, "{plan}");
@@ -327,4 +329,15 @@ fn with_placement_nodes_hand_their_replicas_on() {
 
     cluster.kill_node(5);
     refuses(&cluster, "group split 1 --dry-run", "node 5 is down");
+}
+
+#[test]
+fn the_list_follows_a_new_client_address_while_the_old_one_answers() {
+    let mut cluster = Cluster::start();
+    let renamed = cluster.address(2).replace("127.0.0.1", "localhost");
+    assert_ne!(renamed, cluster.address(2));
+    cluster.restart_advertising(2, &renamed);
+    cluster.wait("the new address", |cluster| {
+        text(&cluster.quorate(&["member", "list"]).stdout).contains(&renamed)
+    });
 }

@@ -8,8 +8,9 @@
 //! A long-running node raises its number here (`crate::membership::start`), and the members are
 //! remembered (`crate::membership::remembered`).
 //!
-//! Where this node leads, it updates the members list for nodes that have moved. A new address is
-//! used only if the node does not answer at the old one.
+//! Where this node leads, it updates the members list for nodes that have moved. A new peer address
+//! is used only if the node does not answer at the old one. A new client address is also used while
+//! the old one answers, as when a node gets another name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -286,10 +287,13 @@ impl Neighbours {
                 && !self.is_at(*id, &now.peer).await
                 && self.is_at(*id, &own.peer).await
             {
-                now.peer = own.peer;
+                now.peer.clone_from(&own.peer);
             }
+            // A copy of the node's disk must not take over its clients.
+            let has_listed_peer_address = own.peer == now.peer;
             if own.client != now.client
-                && !self.serves_clients(uuid, &now.client).await
+                && (has_listed_peer_address && self.is_at(*id, &now.peer).await
+                    || !self.serves_clients(uuid, &now.client).await)
                 && self.serves_clients(uuid, &own.client).await
             {
                 now.client = own.client;
