@@ -14,7 +14,7 @@ use bytes::Bytes;
 use quorate_proto::{refusals::Refusal, v1 as wire};
 
 pub use kind::ErrorKind;
-pub use quorate_proto::v1::Stamp;
+pub use quorate_proto::v1::{ArchiveFailure, Stamp};
 
 use crate::waiting::says_no_leader;
 
@@ -80,6 +80,7 @@ struct Inner {
     age: Option<Duration>,
     stamp: Option<Stamp>,
     header: Option<wire::ReadHeader>,
+    archive_failure: Option<ArchiveFailure>,
     endpoint: Option<String>,
     secondary: bool,
     from_node: bool,
@@ -136,6 +137,7 @@ impl Error {
             age: None,
             stamp: None,
             header: None,
+            archive_failure: None,
             endpoint: None,
             secondary: false,
             from_node: false,
@@ -288,6 +290,21 @@ impl Error {
     #[must_use]
     pub fn stamp(&self) -> Option<&Stamp> {
         self.0.stamp.as_ref()
+    }
+
+    /// Returns what is wrong with the archive, if a read needed it and failed there. The cluster
+    /// itself is healthy then. The value is never `Unspecified`.
+    #[must_use]
+    pub fn archive_failure(&self) -> Option<ArchiveFailure> {
+        self.0.archive_failure
+    }
+
+    /// The same error, with an earlier attempt's failure that explains it.
+    pub(crate) fn because_of(mut self, reason: &Self) -> Self {
+        let at = reason.endpoint().map(|at| format!(" (from {at})")).unwrap_or_default();
+        self.0.message = format!("{}; before that: {}{at}", self.message(), reason.message());
+        self.0.archive_failure = self.0.archive_failure.or(reason.0.archive_failure);
+        self
     }
 
     /// Returns the node that was called last.

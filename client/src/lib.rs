@@ -137,6 +137,7 @@ mod outbox;
 mod pipe;
 pub mod placement;
 mod position;
+mod presence;
 mod producer;
 mod read_progress;
 mod reader;
@@ -185,7 +186,7 @@ pub use cursors::{
     CursorPlace, Handed, Missed,
 };
 pub use dead_letter::DeadLetter;
-pub use errors::{Effect, Error, ErrorKind, Leader, Result, Stamp};
+pub use errors::{ArchiveFailure, Effect, Error, ErrorKind, Leader, Result, Stamp};
 pub use hedge::Hedging;
 pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Trimmed};
 #[cfg(feature = "planted")]
@@ -195,6 +196,7 @@ pub use outbox::{
 };
 pub use pipe::{AppendAttempt, AppendPipe};
 pub use position::{NotHex, Position, ProducerId};
+pub use presence::{Presence, ServiceKind};
 pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};
 pub use reader::{Read, Reader};
 pub use replicas::Route;

@@ -111,11 +111,7 @@ impl FailedAttempts {
             {
                 error.because_of_wrong_cluster(astray)
             }
-            (_, Some(reason)) if says_more(reason) => {
-                let at = reason.endpoint().map(|at| format!(" (from {at})")).unwrap_or_default();
-                let message = format!("{}; before that: {}{at}", error.message(), reason.message());
-                error.with_message(message)
-            }
+            (_, Some(reason)) if says_more(reason) => error.because_of(reason),
             _ => error,
         };
         let no_quorum = self.lacks_quorum(&error);
@@ -149,15 +145,17 @@ pub(crate) fn says_no_leader(error: &Error) -> bool {
         && match error.kind() {
             ErrorKind::NotLeader => error.leader().is_none(),
             // A node that can't read the archive is otherwise healthy.
-            ErrorKind::Unavailable => !error.message().contains(" the archive, "),
+            ErrorKind::Unavailable => error.archive_failure().is_none(),
             _ => false,
         }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::{refusals::Refusal, v1 as wire};
+
     use super::*;
-    use crate::Effect;
+    use crate::{ArchiveFailure, Effect};
 
     #[test]
     fn a_timeout_keeps_the_reason_that_a_node_gave_earlier() {
@@ -169,5 +167,22 @@ mod tests {
             failed.note(&error, 2);
         }
         assert!(failed.explain(timeout("a")).message().contains("the link is down"));
+    }
+
+    #[test]
+    fn a_failure_of_the_archive_is_known_by_its_field_and_outlasts_a_timeout() {
+        let unavailable = |message: &str| Refusal::of(wire::ErrorKind::Unavailable).detail(message);
+        let mut detail = unavailable("in other words");
+        detail.set_archive_failure(ArchiveFailure::Slow);
+        let mut failed = FailedAttempts::default();
+        failed.note(&Error::from_detail(detail).at("a"), 1);
+        let error = failed.explain(Error::deadline(Effect::None, "no answer").at("a"));
+        assert_eq!(error.archive_failure(), Some(ArchiveFailure::Slow));
+        assert!(!error.no_leader());
+
+        let named_alike =
+            Error::from_detail(unavailable("log \"in the archive, 1\" has no leader"));
+        assert_eq!(named_alike.archive_failure(), None);
+        assert!(named_alike.no_leader());
     }
 }

@@ -16,6 +16,7 @@ pub mod patterns;
 mod placement;
 pub mod refusals;
 pub mod route;
+pub mod services;
 pub mod sites;
 mod tables;
 pub mod topics;

@@ -41,6 +41,8 @@ def verdict_is_shown(browser: Browser, pictures: Path, name: str) -> None:
         assert sorted(shown) == sorted(names), shown
         assert tab.texts("#archives small") == [mock.overview.answer["archives"][0]["location"]]
         assert tab.texts("#archives td")[-1] == "behind, 2 gaps, damaged"
+        service = mock.overview.answer["services"][0]
+        assert tab.texts("#services bdi") == [service["name"], service["host"], service["version"]]
         assert tab.texts("#links small") == [mock.overview.answer["links"][0]["problem"]]
         assert tab.texts("#links td.number")[:3] == ["copy", "unknown", "unknown"]
         assert tab.run("window.taken === undefined && !document.querySelector('img, iframe, object, main script')")
@@ -154,6 +156,7 @@ def lag_gaps_and_disk_use_are_shown(browser: Browser, _: Path) -> None:
     assert tab.texts("#cursors td")[:5] == ["ledger on payments", "200,412", "196 MiB", "11 min old", "0"]
     assert tab.texts("#topics td.keeps div") == ["kafka:search: 8,120", "billing: 0"]
     assert tab.texts("#topics td small") == ["The figures cover only 3 of its partitions."]
+    assert tab.texts("#services td.number") == ["0.9.0", "2 s ago", "running", "0.9.0", "4 min ago", "silent"]
     assert tab.texts("#gateways td")[2:] == ["Broker 2 at kafka2.example:9092", "down"]
     # Appends are unknown for the first four of the 15 minutes. The unit of these boxes is a second.
     gap, line = (

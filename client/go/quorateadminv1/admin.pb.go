@@ -28,6 +28,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ServiceKind int32
+
+const (
+	ServiceKind_SERVICE_KIND_UNSPECIFIED ServiceKind = 0
+	// An HTTP gateway.
+	ServiceKind_SERVICE_KIND_HTTP ServiceKind = 1
+	// A Kafka gateway.
+	ServiceKind_SERVICE_KIND_KAFKA    ServiceKind = 2
+	ServiceKind_SERVICE_KIND_ARCHIVER ServiceKind = 3
+	ServiceKind_SERVICE_KIND_MIRROR   ServiceKind = 4
+)
+
+// Enum value maps for ServiceKind.
+var (
+	ServiceKind_name = map[int32]string{
+		0: "SERVICE_KIND_UNSPECIFIED",
+		1: "SERVICE_KIND_HTTP",
+		2: "SERVICE_KIND_KAFKA",
+		3: "SERVICE_KIND_ARCHIVER",
+		4: "SERVICE_KIND_MIRROR",
+	}
+	ServiceKind_value = map[string]int32{
+		"SERVICE_KIND_UNSPECIFIED": 0,
+		"SERVICE_KIND_HTTP":        1,
+		"SERVICE_KIND_KAFKA":       2,
+		"SERVICE_KIND_ARCHIVER":    3,
+		"SERVICE_KIND_MIRROR":      4,
+	}
+)
+
+func (x ServiceKind) Enum() *ServiceKind {
+	p := new(ServiceKind)
+	*p = x
+	return p
+}
+
+func (x ServiceKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ServiceKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_admin_v1_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (ServiceKind) Type() protoreflect.EnumType {
+	return &file_quorate_admin_v1_admin_proto_enumTypes[0]
+}
+
+func (x ServiceKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ServiceKind.Descriptor instead.
+func (ServiceKind) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{0}
+}
+
 // What a copy was told about the other site. It ends with the next run or role.
 type LinkNotice int32
 
@@ -64,11 +121,11 @@ func (x LinkNotice) String() string {
 }
 
 func (LinkNotice) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[0].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[1].Descriptor()
 }
 
 func (LinkNotice) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[0]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[1]
 }
 
 func (x LinkNotice) Number() protoreflect.EnumNumber {
@@ -77,7 +134,7 @@ func (x LinkNotice) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LinkNotice.Descriptor instead.
 func (LinkNotice) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{0}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{1}
 }
 
 type LinkRole int32
@@ -115,11 +172,11 @@ func (x LinkRole) String() string {
 }
 
 func (LinkRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[1].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[2].Descriptor()
 }
 
 func (LinkRole) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[1]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[2]
 }
 
 func (x LinkRole) Number() protoreflect.EnumNumber {
@@ -128,7 +185,7 @@ func (x LinkRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LinkRole.Descriptor instead.
 func (LinkRole) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{1}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
 type NodeDuty int32
@@ -167,11 +224,11 @@ func (x NodeDuty) String() string {
 }
 
 func (NodeDuty) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[2].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[3].Descriptor()
 }
 
 func (NodeDuty) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[2]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[3]
 }
 
 func (x NodeDuty) Number() protoreflect.EnumNumber {
@@ -180,7 +237,7 @@ func (x NodeDuty) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeDuty.Descriptor instead.
 func (NodeDuty) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 type MoveReason int32
@@ -241,11 +298,11 @@ func (x MoveReason) String() string {
 }
 
 func (MoveReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[3].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[4].Descriptor()
 }
 
 func (MoveReason) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[3]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[4]
 }
 
 func (x MoveReason) Number() protoreflect.EnumNumber {
@@ -254,7 +311,7 @@ func (x MoveReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MoveReason.Descriptor instead.
 func (MoveReason) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
@@ -1249,7 +1306,9 @@ type StatusResponse struct {
 	// The map as this node has applied it. Absent without placement. With it, `groups` has only this node's replicas.
 	Placement *PlacementMap `protobuf:"bytes,21,opt,name=placement,proto3" json:"placement,omitempty"`
 	// Absent if the node's release does not scrub.
-	Scrub         *ScrubStatus `protobuf:"bytes,25,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Scrub *ScrubStatus `protobuf:"bytes,25,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	// The services that have reported to this node. Other nodes may have newer reports of the same instances.
+	Services      []*ServiceStatus `protobuf:"bytes,26,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1438,6 +1497,273 @@ func (x *StatusResponse) GetScrub() *ScrubStatus {
 	return nil
 }
 
+func (x *StatusResponse) GetServices() []*ServiceStatus {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+// What a service says about itself. Nothing verifies it.
+type ServiceReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random number that the service chooses at its start.
+	Instance uint64      `protobuf:"fixed64,1,opt,name=instance,proto3" json:"instance,omitempty"`
+	Kind     ServiceKind `protobuf:"varint,2,opt,name=kind,proto3,enum=quorate.admin.v1.ServiceKind" json:"kind,omitempty"`
+	// A gateway's address, or the name of an archive or a link. At most 255 bytes.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The name of its machine. At most 255 bytes.
+	Host string `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
+	// Its release. At most 64 bytes.
+	Version  string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	UptimeMs uint64 `protobuf:"varint,6,opt,name=uptime_ms,json=uptimeMs,proto3" json:"uptime_ms,omitempty"`
+	// The service counts as silent if it sends no further report for this long.
+	SilentAfterMs uint64 `protobuf:"varint,7,opt,name=silent_after_ms,json=silentAfterMs,proto3" json:"silent_after_ms,omitempty"`
+	// The service was stopped on purpose, and this is its last report.
+	Stopped       bool `protobuf:"varint,8,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceReport) Reset() {
+	*x = ServiceReport{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceReport) ProtoMessage() {}
+
+func (x *ServiceReport) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceReport.ProtoReflect.Descriptor instead.
+func (*ServiceReport) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ServiceReport) GetInstance() uint64 {
+	if x != nil {
+		return x.Instance
+	}
+	return 0
+}
+
+func (x *ServiceReport) GetKind() ServiceKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ServiceKind_SERVICE_KIND_UNSPECIFIED
+}
+
+func (x *ServiceReport) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ServiceReport) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ServiceReport) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *ServiceReport) GetUptimeMs() uint64 {
+	if x != nil {
+		return x.UptimeMs
+	}
+	return 0
+}
+
+func (x *ServiceReport) GetSilentAfterMs() uint64 {
+	if x != nil {
+		return x.SilentAfterMs
+	}
+	return 0
+}
+
+func (x *ServiceReport) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+type ReportServiceRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Report        *ServiceReport         `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportServiceRequest) Reset() {
+	*x = ReportServiceRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportServiceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportServiceRequest) ProtoMessage() {}
+
+func (x *ReportServiceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportServiceRequest.ProtoReflect.Descriptor instead.
+func (*ReportServiceRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ReportServiceRequest) GetReport() *ServiceReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+type ReportServiceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The client addresses of up to two other members. The service reports to them too, so that it stays listed if its
+	// machine is lost together with this node.
+	OtherNodes    []string `protobuf:"bytes,1,rep,name=other_nodes,json=otherNodes,proto3" json:"other_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportServiceResponse) Reset() {
+	*x = ReportServiceResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportServiceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportServiceResponse) ProtoMessage() {}
+
+func (x *ReportServiceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportServiceResponse.ProtoReflect.Descriptor instead.
+func (*ReportServiceResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ReportServiceResponse) GetOtherNodes() []string {
+	if x != nil {
+		return x.OtherNodes
+	}
+	return nil
+}
+
+// The last report of a service.
+type ServiceStatus struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Report *ServiceReport         `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	// The principal that has sent it. Empty if callers need none.
+	Principal string `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
+	// The time since it arrived.
+	HeardAgoMs    uint64 `protobuf:"varint,3,opt,name=heard_ago_ms,json=heardAgoMs,proto3" json:"heard_ago_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceStatus) Reset() {
+	*x = ServiceStatus{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceStatus) ProtoMessage() {}
+
+func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceStatus.ProtoReflect.Descriptor instead.
+func (*ServiceStatus) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ServiceStatus) GetReport() *ServiceReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+func (x *ServiceStatus) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *ServiceStatus) GetHeardAgoMs() uint64 {
+	if x != nil {
+		return x.HeardAgoMs
+	}
+	return 0
+}
+
 // One group's part of a link between two clusters, as one node sees it.
 type LinkStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1483,7 +1809,7 @@ type LinkStatus struct {
 
 func (x *LinkStatus) Reset() {
 	*x = LinkStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1821,7 @@ func (x *LinkStatus) String() string {
 func (*LinkStatus) ProtoMessage() {}
 
 func (x *LinkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1834,7 @@ func (x *LinkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkStatus.ProtoReflect.Descriptor instead.
 func (*LinkStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LinkStatus) GetName() string {
@@ -1675,7 +2001,7 @@ type LinkContact struct {
 
 func (x *LinkContact) Reset() {
 	*x = LinkContact{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +2013,7 @@ func (x *LinkContact) String() string {
 func (*LinkContact) ProtoMessage() {}
 
 func (x *LinkContact) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +2026,7 @@ func (x *LinkContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkContact.ProtoReflect.Descriptor instead.
 func (*LinkContact) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LinkContact) GetSilentMs() uint64 {
@@ -1752,7 +2078,7 @@ type RunnerStatus struct {
 
 func (x *RunnerStatus) Reset() {
 	*x = RunnerStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +2090,7 @@ func (x *RunnerStatus) String() string {
 func (*RunnerStatus) ProtoMessage() {}
 
 func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +2103,7 @@ func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerStatus.ProtoReflect.Descriptor instead.
 func (*RunnerStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RunnerStatus) GetName() string {
@@ -1844,7 +2170,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +2182,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +2195,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Alarm) GetName() string {
@@ -1929,7 +2255,7 @@ type RecentRequest struct {
 
 func (x *RecentRequest) Reset() {
 	*x = RecentRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1941,7 +2267,7 @@ func (x *RecentRequest) String() string {
 func (*RecentRequest) ProtoMessage() {}
 
 func (x *RecentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1954,7 +2280,7 @@ func (x *RecentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentRequest.ProtoReflect.Descriptor instead.
 func (*RecentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 type RecentResponse struct {
@@ -1978,7 +2304,7 @@ type RecentResponse struct {
 
 func (x *RecentResponse) Reset() {
 	*x = RecentResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2316,7 @@ func (x *RecentResponse) String() string {
 func (*RecentResponse) ProtoMessage() {}
 
 func (x *RecentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2329,7 @@ func (x *RecentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentResponse.ProtoReflect.Descriptor instead.
 func (*RecentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecentResponse) GetUntilMs() uint64 {
@@ -2079,7 +2405,7 @@ type TopicShare struct {
 
 func (x *TopicShare) Reset() {
 	*x = TopicShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2417,7 @@ func (x *TopicShare) String() string {
 func (*TopicShare) ProtoMessage() {}
 
 func (x *TopicShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2430,7 @@ func (x *TopicShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicShare.ProtoReflect.Descriptor instead.
 func (*TopicShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TopicShare) GetName() string {
@@ -2181,7 +2507,7 @@ type ConsumerShare struct {
 
 func (x *ConsumerShare) Reset() {
 	*x = ConsumerShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2519,7 @@ func (x *ConsumerShare) String() string {
 func (*ConsumerShare) ProtoMessage() {}
 
 func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2532,7 @@ func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerShare.ProtoReflect.Descriptor instead.
 func (*ConsumerShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ConsumerShare) GetCursor() string {
@@ -2237,7 +2563,7 @@ type KafkaGateway struct {
 
 func (x *KafkaGateway) Reset() {
 	*x = KafkaGateway{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2575,7 @@ func (x *KafkaGateway) String() string {
 func (*KafkaGateway) ProtoMessage() {}
 
 func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2588,7 @@ func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGateway.ProtoReflect.Descriptor instead.
 func (*KafkaGateway) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *KafkaGateway) GetId() int32 {
@@ -2301,7 +2627,7 @@ type GroupCursors struct {
 
 func (x *GroupCursors) Reset() {
 	*x = GroupCursors{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2639,7 @@ func (x *GroupCursors) String() string {
 func (*GroupCursors) ProtoMessage() {}
 
 func (x *GroupCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2652,7 @@ func (x *GroupCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCursors.ProtoReflect.Descriptor instead.
 func (*GroupCursors) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GroupCursors) GetGroup() uint32 {
@@ -2373,7 +2699,7 @@ type LaggingCursor struct {
 
 func (x *LaggingCursor) Reset() {
 	*x = LaggingCursor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2711,7 @@ func (x *LaggingCursor) String() string {
 func (*LaggingCursor) ProtoMessage() {}
 
 func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2724,7 @@ func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingCursor.ProtoReflect.Descriptor instead.
 func (*LaggingCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LaggingCursor) GetLog() string {
@@ -2456,7 +2782,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2794,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2807,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Series) GetName() string {
@@ -2518,7 +2844,7 @@ type LeaderChange struct {
 
 func (x *LeaderChange) Reset() {
 	*x = LeaderChange{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2530,7 +2856,7 @@ func (x *LeaderChange) String() string {
 func (*LeaderChange) ProtoMessage() {}
 
 func (x *LeaderChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2543,7 +2869,7 @@ func (x *LeaderChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderChange.ProtoReflect.Descriptor instead.
 func (*LeaderChange) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaderChange) GetAtMs() uint64 {
@@ -2607,7 +2933,7 @@ type LogActivity struct {
 
 func (x *LogActivity) Reset() {
 	*x = LogActivity{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2945,7 @@ func (x *LogActivity) String() string {
 func (*LogActivity) ProtoMessage() {}
 
 func (x *LogActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2958,7 @@ func (x *LogActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogActivity.ProtoReflect.Descriptor instead.
 func (*LogActivity) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LogActivity) GetLog() *quoratev1.LogInfo {
@@ -2663,7 +2989,7 @@ type OpenPort struct {
 
 func (x *OpenPort) Reset() {
 	*x = OpenPort{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +3001,7 @@ func (x *OpenPort) String() string {
 func (*OpenPort) ProtoMessage() {}
 
 func (x *OpenPort) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +3014,7 @@ func (x *OpenPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
 func (*OpenPort) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OpenPort) GetPort() string {
@@ -2727,7 +3053,7 @@ type ForwardStatus struct {
 
 func (x *ForwardStatus) Reset() {
 	*x = ForwardStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3065,7 @@ func (x *ForwardStatus) String() string {
 func (*ForwardStatus) ProtoMessage() {}
 
 func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3078,7 @@ func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardStatus.ProtoReflect.Descriptor instead.
 func (*ForwardStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ForwardStatus) GetInFlight() uint64 {
@@ -2789,7 +3115,7 @@ type ReadCount struct {
 
 func (x *ReadCount) Reset() {
 	*x = ReadCount{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2801,7 +3127,7 @@ func (x *ReadCount) String() string {
 func (*ReadCount) ProtoMessage() {}
 
 func (x *ReadCount) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2814,7 +3140,7 @@ func (x *ReadCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCount.ProtoReflect.Descriptor instead.
 func (*ReadCount) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReadCount) GetLevel() string {
@@ -2887,7 +3213,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2899,7 +3225,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2912,7 +3238,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GroupStatus) GetGroup() uint32 {
@@ -3084,7 +3410,7 @@ type HeldBackBy struct {
 
 func (x *HeldBackBy) Reset() {
 	*x = HeldBackBy{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3422,7 @@ func (x *HeldBackBy) String() string {
 func (*HeldBackBy) ProtoMessage() {}
 
 func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3435,7 @@ func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBackBy.ProtoReflect.Descriptor instead.
 func (*HeldBackBy) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HeldBackBy) GetNodeId() uint64 {
@@ -3157,7 +3483,7 @@ type Members struct {
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3495,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3508,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Members) GetLogIndex() uint64 {
@@ -3231,7 +3557,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3569,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3582,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -3316,7 +3642,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3654,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3667,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JoinRequest) GetSecret() []byte {
@@ -3394,7 +3720,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3406,7 +3732,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3419,7 +3745,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -3508,7 +3834,7 @@ type JoinByNameRequest struct {
 
 func (x *JoinByNameRequest) Reset() {
 	*x = JoinByNameRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3520,7 +3846,7 @@ func (x *JoinByNameRequest) String() string {
 func (*JoinByNameRequest) ProtoMessage() {}
 
 func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3533,7 +3859,7 @@ func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameRequest.ProtoReflect.Descriptor instead.
 func (*JoinByNameRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JoinByNameRequest) GetName() string {
@@ -3612,7 +3938,7 @@ type JoinByNameResponse struct {
 
 func (x *JoinByNameResponse) Reset() {
 	*x = JoinByNameResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3950,7 @@ func (x *JoinByNameResponse) String() string {
 func (*JoinByNameResponse) ProtoMessage() {}
 
 func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3963,7 @@ func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameResponse.ProtoReflect.Descriptor instead.
 func (*JoinByNameResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinByNameResponse) GetAnswer() isJoinByNameResponse_Answer {
@@ -3695,7 +4021,7 @@ type WaitingNode struct {
 
 func (x *WaitingNode) Reset() {
 	*x = WaitingNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3707,7 +4033,7 @@ func (x *WaitingNode) String() string {
 func (*WaitingNode) ProtoMessage() {}
 
 func (x *WaitingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3720,7 +4046,7 @@ func (x *WaitingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingNode.ProtoReflect.Descriptor instead.
 func (*WaitingNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *WaitingNode) GetName() string {
@@ -3770,7 +4096,7 @@ type NodePlace struct {
 
 func (x *NodePlace) Reset() {
 	*x = NodePlace{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3782,7 +4108,7 @@ func (x *NodePlace) String() string {
 func (*NodePlace) ProtoMessage() {}
 
 func (x *NodePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3795,7 +4121,7 @@ func (x *NodePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodePlace.ProtoReflect.Descriptor instead.
 func (*NodePlace) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodePlace) GetClusterId() []byte {
@@ -3861,7 +4187,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3873,7 +4199,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3886,7 +4212,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DrainRequest) GetForMs() uint64 {
@@ -3920,7 +4246,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3932,7 +4258,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3945,7 +4271,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -3970,7 +4296,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4308,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4321,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -4036,7 +4362,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4374,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4387,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -4080,7 +4406,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4092,7 +4418,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4105,7 +4431,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -4125,7 +4451,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4137,7 +4463,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4150,7 +4476,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -4175,7 +4501,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4513,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4526,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -4246,7 +4572,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4584,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4597,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -4312,7 +4638,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4650,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4663,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -4356,7 +4682,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4368,7 +4694,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4381,7 +4707,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -4401,7 +4727,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4739,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4752,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -4447,7 +4773,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4459,7 +4785,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4472,7 +4798,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -4502,7 +4828,7 @@ type ScrubStatus struct {
 
 func (x *ScrubStatus) Reset() {
 	*x = ScrubStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4514,7 +4840,7 @@ func (x *ScrubStatus) String() string {
 func (*ScrubStatus) ProtoMessage() {}
 
 func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4527,7 +4853,7 @@ func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
 func (*ScrubStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ScrubStatus) GetLastPassMs() uint64 {
@@ -4561,7 +4887,7 @@ type DamageReport struct {
 
 func (x *DamageReport) Reset() {
 	*x = DamageReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4573,7 +4899,7 @@ func (x *DamageReport) String() string {
 func (*DamageReport) ProtoMessage() {}
 
 func (x *DamageReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4586,7 +4912,7 @@ func (x *DamageReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
 func (*DamageReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DamageReport) GetFoundMs() uint64 {
@@ -4635,14 +4961,16 @@ type DiskStatus struct {
 	// How the log store makes data durable on this disk, for example "direct+dsync" or "fdatasync".
 	Durability string `protobuf:"bytes,5,opt,name=durability,proto3" json:"durability,omitempty"`
 	// Size of the file system. 0 if it can't be determined.
-	TotalBytes    uint64 `protobuf:"varint,6,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TotalBytes uint64 `protobuf:"varint,6,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// The space to allow for the Raft log of each group on this node. Releases before 0.9.0 report 0.
+	LogBudgetPerGroupBytes uint64 `protobuf:"varint,7,opt,name=log_budget_per_group_bytes,json=logBudgetPerGroupBytes,proto3" json:"log_budget_per_group_bytes,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +4982,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +4995,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -4712,6 +5040,13 @@ func (x *DiskStatus) GetTotalBytes() uint64 {
 	return 0
 }
 
+func (x *DiskStatus) GetLogBudgetPerGroupBytes() uint64 {
+	if x != nil {
+		return x.LogBudgetPerGroupBytes
+	}
+	return 0
+}
+
 type TransferLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -4723,7 +5058,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4735,7 +5070,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4748,7 +5083,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -4775,7 +5110,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4787,7 +5122,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4800,7 +5135,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -4819,7 +5154,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +5166,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +5179,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -4864,7 +5199,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4876,7 +5211,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4889,7 +5224,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -4908,7 +5243,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4920,7 +5255,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4933,7 +5268,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -4954,7 +5289,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5301,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5314,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -5007,7 +5342,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5019,7 +5354,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5032,7 +5367,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -5065,7 +5400,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5077,7 +5412,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5090,7 +5425,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -5134,7 +5469,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5481,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5494,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LogDigest) GetName() string {
@@ -5211,7 +5546,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5223,7 +5558,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5236,7 +5571,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -5283,7 +5618,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5630,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5643,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -5334,7 +5669,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5681,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5694,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -5409,7 +5744,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5421,7 +5756,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5434,7 +5769,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -5465,7 +5800,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5812,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5825,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -5530,7 +5865,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5542,7 +5877,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5555,7 +5890,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -5620,7 +5955,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5632,7 +5967,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5645,7 +5980,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -5670,7 +6005,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5682,7 +6017,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5695,7 +6030,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -5719,7 +6054,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5731,7 +6066,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5744,7 +6079,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -5801,7 +6136,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5813,7 +6148,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5826,7 +6161,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -5862,7 +6197,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +6209,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +6222,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -5923,7 +6258,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5935,7 +6270,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5948,7 +6283,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -5989,7 +6324,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6336,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6349,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -6060,7 +6395,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6072,7 +6407,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6085,7 +6420,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 type GetPlacementResponse struct {
@@ -6105,7 +6440,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6117,7 +6452,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6130,7 +6465,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -6182,7 +6517,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6194,7 +6529,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6207,7 +6542,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -6259,7 +6594,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6271,7 +6606,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6284,7 +6619,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -6331,7 +6666,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6343,7 +6678,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6356,7 +6691,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -6417,7 +6752,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6429,7 +6764,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6442,7 +6777,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -6545,7 +6880,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6557,7 +6892,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6570,7 +6905,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -6605,7 +6940,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6617,7 +6952,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6630,7 +6965,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -6656,7 +6991,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6668,7 +7003,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6681,7 +7016,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -6765,7 +7100,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05rules\x18\x05 \x01(\v2\x1d.quorate.admin.v1.CallerRulesR\x05rules\";\n" +
 	"\vCallerRules\x12,\n" +
 	"\x05rules\x18\x01 \x03(\v2\x16.quorate.admin.v1.RuleR\x05rules\"\x0f\n" +
-	"\rStatusRequest\"\xd9\a\n" +
+	"\rStatusRequest\"\x96\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -6791,8 +7126,28 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x04zone\x18\x13 \x01(\tR\x04zone\x122\n" +
 	"\x05links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\x12<\n" +
 	"\tplacement\x18\x15 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\tplacement\x123\n" +
-	"\x05scrub\x18\x19 \x01(\v2\x1d.quorate.admin.v1.ScrubStatusR\x05scrubB\x16\n" +
-	"\x14_certificate_ends_ms\"\x8e\x06\n" +
+	"\x05scrub\x18\x19 \x01(\v2\x1d.quorate.admin.v1.ScrubStatusR\x05scrub\x12;\n" +
+	"\bservices\x18\x1a \x03(\v2\x1f.quorate.admin.v1.ServiceStatusR\bservicesB\x16\n" +
+	"\x14_certificate_ends_ms\"\xff\x01\n" +
+	"\rServiceReport\x12\x1a\n" +
+	"\binstance\x18\x01 \x01(\x06R\binstance\x121\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x1d.quorate.admin.v1.ServiceKindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x12\n" +
+	"\x04host\x18\x04 \x01(\tR\x04host\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\tR\aversion\x12\x1b\n" +
+	"\tuptime_ms\x18\x06 \x01(\x04R\buptimeMs\x12&\n" +
+	"\x0fsilent_after_ms\x18\a \x01(\x04R\rsilentAfterMs\x12\x18\n" +
+	"\astopped\x18\b \x01(\bR\astopped\"O\n" +
+	"\x14ReportServiceRequest\x127\n" +
+	"\x06report\x18\x01 \x01(\v2\x1f.quorate.admin.v1.ServiceReportR\x06report\"8\n" +
+	"\x15ReportServiceResponse\x12\x1f\n" +
+	"\vother_nodes\x18\x01 \x03(\tR\n" +
+	"otherNodes\"\x88\x01\n" +
+	"\rServiceStatus\x127\n" +
+	"\x06report\x18\x01 \x01(\v2\x1f.quorate.admin.v1.ServiceReportR\x06report\x12\x1c\n" +
+	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12 \n" +
+	"\fheard_ago_ms\x18\x03 \x01(\x04R\n" +
+	"heardAgoMs\"\x8e\x06\n" +
 	"\n" +
 	"LinkStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -7063,7 +7418,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"repairedMs\x88\x01\x01\x12\x18\n" +
 	"\aoutcome\x18\x05 \x01(\tR\aoutcomeB\b\n" +
 	"\x06_groupB\x0e\n" +
-	"\f_repaired_ms\"\xc5\x01\n" +
+	"\f_repaired_ms\"\x81\x02\n" +
 	"\n" +
 	"DiskStatus\x12\x19\n" +
 	"\bdata_dir\x18\x01 \x01(\tR\adataDir\x12\x1b\n" +
@@ -7076,7 +7431,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"durability\x18\x05 \x01(\tR\n" +
 	"durability\x12\x1f\n" +
 	"\vtotal_bytes\x18\x06 \x01(\x04R\n" +
-	"totalBytes\"=\n" +
+	"totalBytes\x12:\n" +
+	"\x1alog_budget_per_group_bytes\x18\a \x01(\x04R\x16logBudgetPerGroupBytes\"=\n" +
 	"\x15TransferLeaderRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\"H\n" +
@@ -7217,7 +7573,13 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12.\n" +
 	"\x04duty\x18\x02 \x01(\x0e2\x1a.quorate.admin.v1.NodeDutyR\x04duty\"K\n" +
 	"\x17ChangePlacementResponse\x120\n" +
-	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map*_\n" +
+	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map*\x8e\x01\n" +
+	"\vServiceKind\x12\x1c\n" +
+	"\x18SERVICE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11SERVICE_KIND_HTTP\x10\x01\x12\x16\n" +
+	"\x12SERVICE_KIND_KAFKA\x10\x02\x12\x19\n" +
+	"\x15SERVICE_KIND_ARCHIVER\x10\x03\x12\x17\n" +
+	"\x13SERVICE_KIND_MIRROR\x10\x04*_\n" +
 	"\n" +
 	"LinkNotice\x12\x1b\n" +
 	"\x17LINK_NOTICE_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -7241,7 +7603,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x10MOVE_REASON_DISK\x10\x05\x12\x17\n" +
 	"\x13MOVE_REASON_BALANCE\x10\x06\x12\x1c\n" +
 	"\x18MOVE_REASON_READ_REPLICA\x10\a\x12\x19\n" +
-	"\x15MOVE_REASON_REQUESTED\x10\b2\x91\x10\n" +
+	"\x15MOVE_REASON_REQUESTED\x10\b2\xf3\x10\n" +
 	"\fAdminService\x12K\n" +
 	"\x06Status\x12\x1f.quorate.admin.v1.StatusRequest\x1a .quorate.admin.v1.StatusResponse\x12K\n" +
 	"\x06Recent\x12\x1f.quorate.admin.v1.RecentRequest\x1a .quorate.admin.v1.RecentResponse\x12c\n" +
@@ -7268,7 +7630,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\tGetAccess\x12\".quorate.admin.v1.GetAccessRequest\x1a#.quorate.admin.v1.GetAccessResponse\x12]\n" +
 	"\fChangeAccess\x12%.quorate.admin.v1.ChangeAccessRequest\x1a&.quorate.admin.v1.ChangeAccessResponse\x12`\n" +
 	"\rExplainAccess\x12&.quorate.admin.v1.ExplainAccessRequest\x1a'.quorate.admin.v1.ExplainAccessResponse\x12K\n" +
-	"\x06WhoAmI\x12\x1f.quorate.admin.v1.WhoAmIRequest\x1a .quorate.admin.v1.WhoAmIResponse\x12E\n" +
+	"\x06WhoAmI\x12\x1f.quorate.admin.v1.WhoAmIRequest\x1a .quorate.admin.v1.WhoAmIResponse\x12`\n" +
+	"\rReportService\x12&.quorate.admin.v1.ReportServiceRequest\x1a'.quorate.admin.v1.ReportServiceResponse\x12E\n" +
 	"\x04Join\x12\x1d.quorate.admin.v1.JoinRequest\x1a\x1e.quorate.admin.v1.JoinResponse\x12_\n" +
 	"\fBatchDigests\x12%.quorate.admin.v1.BatchDigestsRequest\x1a&.quorate.admin.v1.BatchDigestsResponse0\x012f\n" +
 	"\vJoinService\x12W\n" +
@@ -7287,223 +7650,234 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quorate_admin_v1_admin_proto_rawDescData
 }
 
-var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
-	(LinkNotice)(0),                 // 0: quorate.admin.v1.LinkNotice
-	(LinkRole)(0),                   // 1: quorate.admin.v1.LinkRole
-	(NodeDuty)(0),                   // 2: quorate.admin.v1.NodeDuty
-	(MoveReason)(0),                 // 3: quorate.admin.v1.MoveReason
-	(*Rule)(nil),                    // 4: quorate.admin.v1.Rule
-	(*Token)(nil),                   // 5: quorate.admin.v1.Token
-	(*Principal)(nil),               // 6: quorate.admin.v1.Principal
-	(*CertificateRevocation)(nil),   // 7: quorate.admin.v1.CertificateRevocation
-	(*GetAccessRequest)(nil),        // 8: quorate.admin.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),       // 9: quorate.admin.v1.GetAccessResponse
-	(*ChangeAccessRequest)(nil),     // 10: quorate.admin.v1.ChangeAccessRequest
-	(*AccessOrigin)(nil),            // 11: quorate.admin.v1.AccessOrigin
-	(*ChangeAccessResponse)(nil),    // 12: quorate.admin.v1.ChangeAccessResponse
-	(*ExplainAccessRequest)(nil),    // 13: quorate.admin.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),   // 14: quorate.admin.v1.ExplainAccessResponse
-	(*WhoAmIRequest)(nil),           // 15: quorate.admin.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 16: quorate.admin.v1.WhoAmIResponse
-	(*CallerRules)(nil),             // 17: quorate.admin.v1.CallerRules
-	(*StatusRequest)(nil),           // 18: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 19: quorate.admin.v1.StatusResponse
-	(*LinkStatus)(nil),              // 20: quorate.admin.v1.LinkStatus
-	(*LinkContact)(nil),             // 21: quorate.admin.v1.LinkContact
-	(*RunnerStatus)(nil),            // 22: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 23: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 24: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 25: quorate.admin.v1.RecentResponse
-	(*TopicShare)(nil),              // 26: quorate.admin.v1.TopicShare
-	(*ConsumerShare)(nil),           // 27: quorate.admin.v1.ConsumerShare
-	(*KafkaGateway)(nil),            // 28: quorate.admin.v1.KafkaGateway
-	(*GroupCursors)(nil),            // 29: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 30: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 31: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 32: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 33: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 34: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 35: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 36: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 37: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 38: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 39: quorate.admin.v1.Members
-	(*Member)(nil),                  // 40: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 41: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 42: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 43: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 44: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 45: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 46: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 47: quorate.admin.v1.DrainRequest
-	(*DrainResponse)(nil),           // 48: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 49: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 50: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 51: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 52: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 53: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 54: quorate.admin.v1.ChangeMembersRequest
-	(*MembersResponse)(nil),         // 55: quorate.admin.v1.MembersResponse
-	(*RaiseLevelRequest)(nil),       // 56: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 57: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 58: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 59: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 60: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 61: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 62: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 63: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 64: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 65: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 66: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 67: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 68: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 69: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 70: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 71: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 72: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 73: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 74: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 75: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 76: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 77: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 78: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 79: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 80: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 81: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 82: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 83: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 84: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 85: quorate.admin.v1.GetPlacementResponse
-	(*NodeLoad)(nil),                // 86: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 87: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 88: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 89: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 90: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 91: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 92: quorate.admin.v1.ChangePlacementResponse
-	(*quoratev1.LogInfo)(nil),       // 93: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 94: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 95: quorate.v1.LeaderHint
+	(ServiceKind)(0),                // 0: quorate.admin.v1.ServiceKind
+	(LinkNotice)(0),                 // 1: quorate.admin.v1.LinkNotice
+	(LinkRole)(0),                   // 2: quorate.admin.v1.LinkRole
+	(NodeDuty)(0),                   // 3: quorate.admin.v1.NodeDuty
+	(MoveReason)(0),                 // 4: quorate.admin.v1.MoveReason
+	(*Rule)(nil),                    // 5: quorate.admin.v1.Rule
+	(*Token)(nil),                   // 6: quorate.admin.v1.Token
+	(*Principal)(nil),               // 7: quorate.admin.v1.Principal
+	(*CertificateRevocation)(nil),   // 8: quorate.admin.v1.CertificateRevocation
+	(*GetAccessRequest)(nil),        // 9: quorate.admin.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),       // 10: quorate.admin.v1.GetAccessResponse
+	(*ChangeAccessRequest)(nil),     // 11: quorate.admin.v1.ChangeAccessRequest
+	(*AccessOrigin)(nil),            // 12: quorate.admin.v1.AccessOrigin
+	(*ChangeAccessResponse)(nil),    // 13: quorate.admin.v1.ChangeAccessResponse
+	(*ExplainAccessRequest)(nil),    // 14: quorate.admin.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),   // 15: quorate.admin.v1.ExplainAccessResponse
+	(*WhoAmIRequest)(nil),           // 16: quorate.admin.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 17: quorate.admin.v1.WhoAmIResponse
+	(*CallerRules)(nil),             // 18: quorate.admin.v1.CallerRules
+	(*StatusRequest)(nil),           // 19: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 20: quorate.admin.v1.StatusResponse
+	(*ServiceReport)(nil),           // 21: quorate.admin.v1.ServiceReport
+	(*ReportServiceRequest)(nil),    // 22: quorate.admin.v1.ReportServiceRequest
+	(*ReportServiceResponse)(nil),   // 23: quorate.admin.v1.ReportServiceResponse
+	(*ServiceStatus)(nil),           // 24: quorate.admin.v1.ServiceStatus
+	(*LinkStatus)(nil),              // 25: quorate.admin.v1.LinkStatus
+	(*LinkContact)(nil),             // 26: quorate.admin.v1.LinkContact
+	(*RunnerStatus)(nil),            // 27: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 28: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 29: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 30: quorate.admin.v1.RecentResponse
+	(*TopicShare)(nil),              // 31: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 32: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 33: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 34: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 35: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 36: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 37: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 38: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 39: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 40: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 41: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 42: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 43: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 44: quorate.admin.v1.Members
+	(*Member)(nil),                  // 45: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 46: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 47: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 48: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 49: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 50: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 51: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 52: quorate.admin.v1.DrainRequest
+	(*DrainResponse)(nil),           // 53: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 54: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 55: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 56: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 57: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 58: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 59: quorate.admin.v1.ChangeMembersRequest
+	(*MembersResponse)(nil),         // 60: quorate.admin.v1.MembersResponse
+	(*RaiseLevelRequest)(nil),       // 61: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 62: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 63: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 64: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 65: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 66: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 67: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 68: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 69: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 70: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 71: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 72: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 73: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 74: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 75: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 76: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 77: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 78: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 79: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 80: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 81: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 82: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 83: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 84: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 85: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 86: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 87: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 88: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 89: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 90: quorate.admin.v1.GetPlacementResponse
+	(*NodeLoad)(nil),                // 91: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 92: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 93: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 94: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 95: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 96: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 97: quorate.admin.v1.ChangePlacementResponse
+	(*quoratev1.LogInfo)(nil),       // 98: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 99: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 100: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
-	4,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
-	5,  // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
-	6,  // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
-	6,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
-	11, // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
-	7,  // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
-	4,  // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	20, // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	17, // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
-	4,  // 9: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
-	37, // 10: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	61, // 11: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	35, // 12: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	36, // 13: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	34, // 14: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	23, // 15: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	20, // 16: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	79, // 17: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	59, // 18: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
-	1,  // 19: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	22, // 20: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	21, // 21: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
-	0,  // 22: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
-	31, // 23: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	32, // 24: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	33, // 25: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	29, // 26: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	26, // 27: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
-	28, // 28: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
-	27, // 29: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
-	30, // 30: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	93, // 31: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	94, // 32: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	95, // 33: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	58, // 34: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	39, // 35: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	38, // 36: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	40, // 37: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	40, // 38: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	45, // 39: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	46, // 40: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	40, // 41: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	39, // 42: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	60, // 43: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	95, // 44: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	70, // 45: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	73, // 46: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	76, // 47: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	80, // 48: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	81, // 49: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	2,  // 50: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	82, // 51: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	83, // 52: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	3,  // 53: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	79, // 54: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	86, // 55: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	87, // 56: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	88, // 57: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	83, // 58: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	90, // 59: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	91, // 60: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	2,  // 61: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	79, // 62: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	18, // 63: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	24, // 64: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	62, // 65: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	47, // 66: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	49, // 67: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	50, // 68: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	52, // 69: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	53, // 70: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	54, // 71: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	56, // 72: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	74, // 73: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	77, // 74: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	84, // 75: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	89, // 76: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	64, // 77: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	66, // 78: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	68, // 79: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	8,  // 80: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	10, // 81: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	13, // 82: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	15, // 83: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	41, // 84: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	71, // 85: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	43, // 86: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	19, // 87: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	25, // 88: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	63, // 89: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	48, // 90: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	55, // 91: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	51, // 92: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	55, // 93: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	55, // 94: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	55, // 95: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	57, // 96: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	75, // 97: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	78, // 98: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	85, // 99: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	92, // 100: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	65, // 101: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	67, // 102: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	69, // 103: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	9,  // 104: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	12, // 105: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	14, // 106: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	16, // 107: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	42, // 108: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	72, // 109: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	44, // 110: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	87, // [87:111] is the sub-list for method output_type
-	63, // [63:87] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	5,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
+	6,   // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
+	7,   // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
+	7,   // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
+	12,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
+	8,   // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
+	5,   // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
+	25,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	18,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
+	5,   // 9: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
+	42,  // 10: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	66,  // 11: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	40,  // 12: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	41,  // 13: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	39,  // 14: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	28,  // 15: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	25,  // 16: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	84,  // 17: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	64,  // 18: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	24,  // 19: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
+	0,   // 20: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
+	21,  // 21: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
+	21,  // 22: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
+	2,   // 23: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
+	27,  // 24: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	26,  // 25: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
+	1,   // 26: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
+	36,  // 27: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	37,  // 28: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	38,  // 29: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	34,  // 30: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	31,  // 31: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	33,  // 32: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	32,  // 33: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	35,  // 34: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	98,  // 35: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	99,  // 36: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	100, // 37: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	63,  // 38: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	44,  // 39: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	43,  // 40: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	45,  // 41: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	45,  // 42: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	50,  // 43: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	51,  // 44: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	45,  // 45: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	44,  // 46: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	65,  // 47: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	100, // 48: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	75,  // 49: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	78,  // 50: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	81,  // 51: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	85,  // 52: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	86,  // 53: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	3,   // 54: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	87,  // 55: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	88,  // 56: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	4,   // 57: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	84,  // 58: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	91,  // 59: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	92,  // 60: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	93,  // 61: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	88,  // 62: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	95,  // 63: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	96,  // 64: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	3,   // 65: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	84,  // 66: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	19,  // 67: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	29,  // 68: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	67,  // 69: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	52,  // 70: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	54,  // 71: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	55,  // 72: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	57,  // 73: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	58,  // 74: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	59,  // 75: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	61,  // 76: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	79,  // 77: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	82,  // 78: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	89,  // 79: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	94,  // 80: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	69,  // 81: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	71,  // 82: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	73,  // 83: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	9,   // 84: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	11,  // 85: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	14,  // 86: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	16,  // 87: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	22,  // 88: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
+	46,  // 89: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	76,  // 90: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	48,  // 91: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	20,  // 92: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	30,  // 93: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	68,  // 94: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	53,  // 95: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	60,  // 96: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	56,  // 97: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	60,  // 98: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	60,  // 99: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	60,  // 100: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	62,  // 101: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	80,  // 102: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	83,  // 103: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	90,  // 104: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	97,  // 105: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	70,  // 106: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	72,  // 107: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	74,  // 108: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	10,  // 109: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	13,  // 110: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	15,  // 111: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	17,  // 112: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	23,  // 113: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
+	47,  // 114: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	77,  // 115: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	49,  // 116: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	92,  // [92:117] is the sub-list for method output_type
+	67,  // [67:92] is the sub-list for method input_type
+	67,  // [67:67] is the sub-list for extension type_name
+	67,  // [67:67] is the sub-list for extension extendee
+	0,   // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -7514,24 +7888,24 @@ func file_quorate_admin_v1_admin_proto_init() {
 	file_quorate_admin_v1_admin_proto_msgTypes[2].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[16].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[18].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[21].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[22].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[23].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[28].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[33].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[40].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[32].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[37].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[44].OneofWrappers = []any{
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[45].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[50].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[55].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[56].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[82].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[85].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[49].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[54].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[59].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[60].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[86].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[89].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
@@ -7545,8 +7919,8 @@ func file_quorate_admin_v1_admin_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   89,
+			NumEnums:      5,
+			NumMessages:   93,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

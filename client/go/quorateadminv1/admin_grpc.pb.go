@@ -45,6 +45,7 @@ const (
 	AdminService_ChangeAccess_FullMethodName    = "/quorate.admin.v1.AdminService/ChangeAccess"
 	AdminService_ExplainAccess_FullMethodName   = "/quorate.admin.v1.AdminService/ExplainAccess"
 	AdminService_WhoAmI_FullMethodName          = "/quorate.admin.v1.AdminService/WhoAmI"
+	AdminService_ReportService_FullMethodName   = "/quorate.admin.v1.AdminService/ReportService"
 	AdminService_Join_FullMethodName            = "/quorate.admin.v1.AdminService/Join"
 	AdminService_BatchDigests_FullMethodName    = "/quorate.admin.v1.AdminService/BatchDigests"
 )
@@ -119,6 +120,9 @@ type AdminServiceClient interface {
 	// Returns the caller's own principal. It needs no permission. A principal with the action `delegate` can name another
 	// one in the header `quorate-acting-for` of this call, and of calls about logs, which are then that principal's.
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
+	// Tells this node that a gateway, an archiver or a mirror runs, so that Status lists it. The node keeps that in memory,
+	// for an hour after the last report. Every principal may call it. Releases before 0.9.0 don't have it.
+	ReportService(ctx context.Context, in *ReportServiceRequest, opts ...grpc.CallOption) (*ReportServiceResponse, error)
 	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
 	// all groups, and becomes a voter once it has caught up.
 	//
@@ -347,6 +351,16 @@ func (c *adminServiceClient) WhoAmI(ctx context.Context, in *WhoAmIRequest, opts
 	return out, nil
 }
 
+func (c *adminServiceClient) ReportService(ctx context.Context, in *ReportServiceRequest, opts ...grpc.CallOption) (*ReportServiceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportServiceResponse)
+	err := c.cc.Invoke(ctx, AdminService_ReportService_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(JoinResponse)
@@ -446,6 +460,9 @@ type AdminServiceServer interface {
 	// Returns the caller's own principal. It needs no permission. A principal with the action `delegate` can name another
 	// one in the header `quorate-acting-for` of this call, and of calls about logs, which are then that principal's.
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
+	// Tells this node that a gateway, an archiver or a mirror runs, so that Status lists it. The node keeps that in memory,
+	// for an hour after the last report. Every principal may call it. Releases before 0.9.0 don't have it.
+	ReportService(context.Context, *ReportServiceRequest) (*ReportServiceResponse, error)
 	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
 	// all groups, and becomes a voter once it has caught up.
 	//
@@ -526,6 +543,9 @@ func (UnimplementedAdminServiceServer) ExplainAccess(context.Context, *ExplainAc
 }
 func (UnimplementedAdminServiceServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WhoAmI not implemented")
+}
+func (UnimplementedAdminServiceServer) ReportService(context.Context, *ReportServiceRequest) (*ReportServiceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportService not implemented")
 }
 func (UnimplementedAdminServiceServer) Join(context.Context, *JoinRequest) (*JoinResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Join not implemented")
@@ -932,6 +952,24 @@ func _AdminService_WhoAmI_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ReportService_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportServiceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ReportService(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ReportService_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ReportService(ctx, req.(*ReportServiceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_Join_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(JoinRequest)
 	if err := dec(in); err != nil {
@@ -1051,6 +1089,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WhoAmI",
 			Handler:    _AdminService_WhoAmI_Handler,
+		},
+		{
+			MethodName: "ReportService",
+			Handler:    _AdminService_ReportService_Handler,
 		},
 		{
 			MethodName: "Join",

@@ -159,6 +159,17 @@ const ErrorKind_ERROR_KIND_PRODUCER_FENCED = pb.ErrorKind_ERROR_KIND_PRODUCER_FE
 var ErrorKind_name = pb.ErrorKind_name
 var ErrorKind_value = pb.ErrorKind_value
 
+type ArchiveFailure = pb.ArchiveFailure
+
+const ArchiveFailure_ARCHIVE_FAILURE_UNSPECIFIED = pb.ArchiveFailure_ARCHIVE_FAILURE_UNSPECIFIED
+const ArchiveFailure_ARCHIVE_FAILURE_NOT_CONFIGURED = pb.ArchiveFailure_ARCHIVE_FAILURE_NOT_CONFIGURED
+const ArchiveFailure_ARCHIVE_FAILURE_UNREADABLE = pb.ArchiveFailure_ARCHIVE_FAILURE_UNREADABLE
+const ArchiveFailure_ARCHIVE_FAILURE_SLOW = pb.ArchiveFailure_ARCHIVE_FAILURE_SLOW
+const ArchiveFailure_ARCHIVE_FAILURE_DAMAGED = pb.ArchiveFailure_ARCHIVE_FAILURE_DAMAGED
+
+var ArchiveFailure_name = pb.ArchiveFailure_name
+var ArchiveFailure_value = pb.ArchiveFailure_value
+
 type Record = pb.Record
 type Header = pb.Header
 type RecordBatch = pb.RecordBatch

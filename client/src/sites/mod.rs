@@ -56,6 +56,14 @@ impl Shared {
         self.site_of(endpoint).map_or(&self.transport, |site| &site.transport)
     }
 
+    /// Every site that the client knows of.
+    pub(crate) fn all_sites(&self) -> Vec<Site> {
+        match self.sites.get() {
+            Some(sites) => sites.all.to_vec(),
+            None => vec![Site { transport: self.transport.clone(), routing: self.routing.clone() }],
+        }
+    }
+
     pub(crate) fn routing_of(&self, endpoint: &Endpoint) -> &Routing {
         self.site_of(endpoint).map_or(&*self.routing, |site| &*site.routing)
     }

@@ -597,6 +597,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "who_am_i"))
     }
 
+    /// `AdminService.ReportService`.
+    async fn report_service(
+        &self,
+        to: &Endpoint,
+        request: admin::ReportServiceRequest,
+        timeout: Duration,
+    ) -> Result<admin::ReportServiceResponse> {
+        Err(unsupported(to, "report_service"))
+    }
+
     /// `AdminService.BatchDigests`.
     async fn batch_digests(
         &self,
@@ -658,6 +668,7 @@ macro_rules! unary_rpcs {
             change_access(admin_service, admin::ChangeAccessRequest) -> admin::ChangeAccessResponse, write: true;
             explain_access(admin_service, admin::ExplainAccessRequest) -> admin::ExplainAccessResponse, write: false;
             who_am_i(admin_service, admin::WhoAmIRequest) -> admin::WhoAmIResponse, write: false;
+            report_service(admin_service, admin::ReportServiceRequest) -> admin::ReportServiceResponse, write: false;
         }
     };
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_client::{Client, PlannedSplit, placement::PlacementMap};
+use quorate_client::{Client, PlannedSplit, StatusResponse, placement::PlacementMap};
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -56,6 +56,8 @@ struct Document {
     splits: Vec<Row>,
     /// The obstacles that `--force` overrides.
     separations: Vec<String>,
+    /// What doesn't prevent the splits, but needs attention.
+    warnings: Vec<String>,
 }
 
 /// Runs the command.
@@ -77,7 +79,11 @@ pub async fn run(command: &GroupCommand, global: &Global, output: Output) -> Res
         plan = first.plan_splits(*until, true).await?;
         separations.retain(|obstacle| !plan.obstacles.contains(obstacle));
     }
+    let answers = nodes::ask_all(&client).await;
+    let small_disks = nodes::answered(&answers).filter_map(|node| small_disk(node, &plan.splits));
+    let warnings = small_disks.collect();
     let document = Document {
+        warnings,
         dry_run: *dry_run,
         groups_before: plan.groups,
         groups: plan.groups + plan.splits.len() as u32,
@@ -102,6 +108,9 @@ pub async fn run(command: &GroupCommand, global: &Global, output: Output) -> Res
     check_obstacles(&plan.obstacles, if *force { &[] } else { &document.separations })?;
     for separation in &document.separations {
         output.note(&format!("accepted with --force: {separation}"));
+    }
+    for warning in &document.warnings {
+        output.note(&format!("warning: {warning}"));
     }
     if *dry_run {
         return Ok(());
@@ -144,6 +153,30 @@ fn check_obstacles(obstacles: &[String], separations: &[String]) -> Result<(), F
             "use logs with a common {tag}, such as jobs and {jobs}-failed. With --force, atomic \
              steps and workers that use separated logs fail, and a split can't be undone",
         ),
+    })
+}
+
+/// A warning if these splits give a node more groups than its disk has space for Raft logs.
+fn small_disk(node: &StatusResponse, splits: &[PlannedSplit]) -> Option<String> {
+    let disk = node.disk.as_ref().filter(|disk| disk.total_bytes > 0)?;
+    let mut groups: BTreeSet<u32> = node.groups.iter().map(|group| group.group).collect();
+    for split in splits {
+        // A new group begins on the nodes of its parent.
+        if groups.contains(&split.group) {
+            groups.insert(split.new_group);
+        }
+    }
+    let budget = disk.log_budget_per_group_bytes.saturating_mul(groups.len() as u64);
+    let gains_groups = groups.len() > node.groups.len();
+    (gains_groups && budget > disk.total_bytes).then(|| {
+        format!(
+            "with {} groups, the Raft log of node {} may take {}, but its disk has only {} in all. \
+             Enlarge the disk, or lower log.retain_mb and restart the node; a full disk stops appends",
+            groups.len(),
+            node.node_id,
+            units::bytes(budget),
+            units::bytes(disk.total_bytes)
+        )
     })
 }
 
@@ -202,4 +235,30 @@ fn text(document: &Document, color: bool) -> String {
         "{}the cluster {verb} {groups} groups instead of {groups_before}\n",
         table.render(color)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::{DiskStatus, GroupStatus};
+
+    use super::*;
+
+    #[test]
+    fn only_the_children_of_its_own_groups_count_against_the_disk_of_a_node() {
+        let disk =
+            DiskStatus { total_bytes: 25, log_budget_per_group_bytes: 10, ..Default::default() };
+        let node = StatusResponse {
+            groups: vec![GroupStatus { group: 1, ..Default::default() }],
+            disk: Some(disk),
+            ..Default::default()
+        };
+        let splits = [(0, 2), (1, 3), (2, 6), (3, 7)].map(|(group, new_group)| PlannedSplit {
+            group,
+            new_group,
+            ..Default::default()
+        });
+        assert_eq!(small_disk(&node, &splits[..3]), None);
+        let warning = small_disk(&node, &splits).expect("three groups need 30 bytes");
+        assert!(warning.starts_with("with 3 groups, "), "{warning}");
+    }
 }

@@ -271,7 +271,7 @@ fn a_failing_archive_is_never_reported_as_trimmed() {
     let refused = |log: &Archived, kind, part: &str| {
         let error = log.refusal(0);
         assert!(error.kind() == kind && error.message().contains(part), "{part}: {error}");
-        assert!(!error.no_leader(), "{error}");
+        assert!(error.archive_failure().is_some() && !error.no_leader(), "{error}");
     };
     refused(&log, ErrorKind::Unavailable, "has no archive.url");
 

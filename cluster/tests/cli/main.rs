@@ -34,6 +34,7 @@ mod released;
 mod restore;
 mod retention;
 mod scripts;
+mod service_list;
 mod sites;
 mod slow_line;
 mod split_guard;

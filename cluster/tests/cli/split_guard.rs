@@ -89,3 +89,15 @@ fn a_split_needs_force_after_an_upgrade_from_a_release_that_recorded_no_steps() 
     });
     cluster.fails(&["group", "split", "--until", "8"], 1);
 }
+
+#[test]
+fn a_split_warns_if_the_raft_logs_may_outgrow_a_disk() {
+    // Each group may take 2 TiB.
+    let cluster =
+        Cluster::edited(1, |_, text| text.replace("[log]\n", "[log]\nretain_mb = 1048576\n"));
+    let planned = cluster.quorate(&["group", "split", "--until", "256", "--dry-run"]);
+    let warning = "warning: with 256 groups, the Raft log of node 1 may take 512 TiB, but its disk";
+    assert!(planned.status.success() && text(&planned.stderr).contains(warning), "{planned:?}");
+    let document = cluster.json(&["group", "split", "--until", "256", "--dry-run"]);
+    assert_eq!(document["warnings"].as_array().map(Vec::len), Some(1), "{document}");
+}

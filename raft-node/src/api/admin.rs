@@ -226,6 +226,8 @@ impl AdminService for Admin {
             |admin, caller, request, deadline| admin.mark(caller, request, deadline);
         digest_at(DigestAtRequest) -> DigestAtResponse =
             |admin, _, request, deadline| admin.digest_at(request, deadline);
+        report_service(ReportServiceRequest) -> ReportServiceResponse =
+            |admin, caller, request, deadline| admin.record_service(caller, request, deadline);
         change_access(ChangeAccessRequest) -> ChangeAccessResponse =
             |admin, caller, request, deadline| admin.change_access(caller, request, deadline);
     }
@@ -325,5 +327,10 @@ needs! {
 }
 
 impl Needs for wire::WhoAmIRequest {
+    fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
+}
+
+/// A service runs as a principal with the rules for its own work, whatever those are.
+impl Needs for wire::ReportServiceRequest {
     fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
 }

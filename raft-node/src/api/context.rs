@@ -28,6 +28,7 @@ use super::{
     errors::{self, ApiError},
     forward::Forwarder,
     position::Position,
+    presence::Services,
     read::ArchiveReads,
     receipts::Receipts,
     relay::Relay,
@@ -132,6 +133,10 @@ pub struct Context {
     pub receipts: Receipts,
     /// The workers of the partitions that this node leads.
     pub rosters: parking_lot::Mutex<Rosters>,
+    /// The gateways, archivers and mirrors that have reported to this node.
+    pub services: Services,
+    /// The Raft log that each group keeps for slow followers.
+    pub log_retain_bytes: u64,
     pub placement: Arc<Placement>,
     /// Where expired records are read from.
     pub archive: ArchiveReads,

@@ -7,6 +7,7 @@
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
+//! - `presence`: which gateways, archivers and mirrors have reported to this node.
 //! - `intake`: checks, unpacks and packs the batches of appends and copies.
 //! - `topic_shares`: what `recent` reports about topics and Kafka gateways.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
@@ -44,6 +45,7 @@ mod members;
 mod metadata;
 mod placement;
 pub mod position;
+pub mod presence;
 pub mod read;
 pub mod receipts;
 mod recent;

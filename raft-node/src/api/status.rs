@@ -13,7 +13,7 @@ use super::{
     errors::{self, ApiError},
     levels, members, read,
 };
-use crate::{disk::volume::Volume, read::forward::MAX_FORWARDED, replicas::Replica};
+use crate::{disk::volume::Volume, read::forward::MAX_FORWARDED, replicas::Replica, runtime};
 
 /// A proof of a replica's age that is younger than this is not renewed.
 const PROOF_AGE: Duration = Duration::from_millis(100);
@@ -65,6 +65,7 @@ impl Admin {
             scrub: Some(context.repair.findings.status()),
             placement: context.replicas.placement().as_deref().cloned(),
             links: super::links::statuses(context)?,
+            services: context.services.statuses(runtime::now()),
         })
     }
 
@@ -132,6 +133,8 @@ impl Admin {
             free_bytes: volume.as_ref().map_or(0, |volume| volume.free_bytes),
             durability: self.facts.durability.to_owned(),
             total_bytes: volume.as_ref().map_or(0, |volume| volume.total_bytes),
+            // What the group retains, and as much again in files that are not yet free or wait for reuse.
+            log_budget_per_group_bytes: self.context.log_retain_bytes.saturating_mul(2),
         }
     }
 }

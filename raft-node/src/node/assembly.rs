@@ -283,6 +283,8 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         metrics,
         receipts: Default::default(),
         rosters: Default::default(),
+        services: Default::default(),
+        log_retain_bytes: settings.compaction.retain_bytes,
         salvaged: Default::default(),
     });
     if salvaged.is_none() {

@@ -99,6 +99,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("ChangeAccess", admin::ChangeAccessRequest::default()),
         row("ExplainAccess", admin::ExplainAccessRequest::default()),
         row("WhoAmI", admin::WhoAmIRequest {}),
+        row("ReportService", admin::ReportServiceRequest { report: Some(Default::default()) }),
         row("Join", admin::JoinRequest::default()),
         row("JoinByName", admin::JoinByNameRequest::default()),
         row("BatchDigests", admin::BatchDigestsRequest { log: name(), ..Default::default() }),
@@ -226,6 +227,8 @@ async fn a_viewer_is_served_only_by_rpcs_that_change_nothing() {
         "ListLogs",
         "Read",
         "ReadMany",
+        // It changes only the caller's own entry in the list of services.
+        "ReportService",
         "ScanTable",
         "Tail",
         "TailMany",
@@ -295,7 +298,9 @@ async fn every_rpc_refuses_callers_without_permission() {
                 ("ListLogs" | "ListLinks", ErrorKind::NotAllowed) if *caller != "no delegate" => {
                     None
                 }
-                ("WhoAmI", ErrorKind::NotAllowed) if *caller != "no delegate" => None,
+                ("WhoAmI" | "ReportService", ErrorKind::NotAllowed) if *caller != "no delegate" => {
+                    None
+                }
                 // Neither is for principals: a join token decides, or the certificate of the new node.
                 ("Join", _) => Some(ErrorKind::NotAuthenticated),
                 ("JoinByName", _) => Some(ErrorKind::Invalid),

@@ -868,6 +868,66 @@ func (ErrorKind) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
+// Why a node can't serve records from the archive.
+type ArchiveFailure int32
+
+const (
+	ArchiveFailure_ARCHIVE_FAILURE_UNSPECIFIED ArchiveFailure = 0
+	// The node has no setting archive.url.
+	ArchiveFailure_ARCHIVE_FAILURE_NOT_CONFIGURED ArchiveFailure = 1
+	// The store can't be reached, refuses the node, or has no archive of this cluster.
+	ArchiveFailure_ARCHIVE_FAILURE_UNREADABLE ArchiveFailure = 2
+	// The store did not deliver in time.
+	ArchiveFailure_ARCHIVE_FAILURE_SLOW ArchiveFailure = 3
+	// An object is missing or damaged.
+	ArchiveFailure_ARCHIVE_FAILURE_DAMAGED ArchiveFailure = 4
+)
+
+// Enum value maps for ArchiveFailure.
+var (
+	ArchiveFailure_name = map[int32]string{
+		0: "ARCHIVE_FAILURE_UNSPECIFIED",
+		1: "ARCHIVE_FAILURE_NOT_CONFIGURED",
+		2: "ARCHIVE_FAILURE_UNREADABLE",
+		3: "ARCHIVE_FAILURE_SLOW",
+		4: "ARCHIVE_FAILURE_DAMAGED",
+	}
+	ArchiveFailure_value = map[string]int32{
+		"ARCHIVE_FAILURE_UNSPECIFIED":    0,
+		"ARCHIVE_FAILURE_NOT_CONFIGURED": 1,
+		"ARCHIVE_FAILURE_UNREADABLE":     2,
+		"ARCHIVE_FAILURE_SLOW":           3,
+		"ARCHIVE_FAILURE_DAMAGED":        4,
+	}
+)
+
+func (x ArchiveFailure) Enum() *ArchiveFailure {
+	p := new(ArchiveFailure)
+	*p = x
+	return p
+}
+
+func (x ArchiveFailure) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ArchiveFailure) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_log_proto_enumTypes[12].Descriptor()
+}
+
+func (ArchiveFailure) Type() protoreflect.EnumType {
+	return &file_quorate_v1_log_proto_enumTypes[12]
+}
+
+func (x ArchiveFailure) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ArchiveFailure.Descriptor instead.
+func (ArchiveFailure) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
+}
+
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The content. May be empty.
@@ -8501,10 +8561,13 @@ type ErrorDetail struct {
 	// state that was read, and how old it may be.
 	Header *ReadHeader `protobuf:"bytes,15,opt,name=header,proto3" json:"header,omitempty"`
 	// With KEY_MISMATCH: the first key whose condition failed, and the offset of its row, if it has one.
-	Key           []byte  `protobuf:"bytes,16,opt,name=key,proto3,oneof" json:"key,omitempty"`
-	KeyOffset     *uint64 `protobuf:"varint,17,opt,name=key_offset,json=keyOffset,proto3,oneof" json:"key_offset,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Key       []byte  `protobuf:"bytes,16,opt,name=key,proto3,oneof" json:"key,omitempty"`
+	KeyOffset *uint64 `protobuf:"varint,17,opt,name=key_offset,json=keyOffset,proto3,oneof" json:"key_offset,omitempty"`
+	// Set if a read needed the archive, and failed there. The node and its group are healthy. Releases before 0.9.0 say
+	// that only in the message.
+	ArchiveFailure ArchiveFailure `protobuf:"varint,18,opt,name=archive_failure,json=archiveFailure,proto3,enum=quorate.v1.ArchiveFailure" json:"archive_failure,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
@@ -8654,6 +8717,13 @@ func (x *ErrorDetail) GetKeyOffset() uint64 {
 		return *x.KeyOffset
 	}
 	return 0
+}
+
+func (x *ErrorDetail) GetArchiveFailure() ArchiveFailure {
+	if x != nil {
+		return x.ArchiveFailure
+	}
+	return ArchiveFailure_ARCHIVE_FAILURE_UNSPECIFIED
 }
 
 var File_quorate_v1_log_proto protoreflect.FileDescriptor
@@ -9345,7 +9415,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x16SetTableLimitsResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xdf\x05\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xa4\x06\n" +
 	"\vErrorDetail\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ErrorKindR\x04kind\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12*\n" +
@@ -9367,7 +9437,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x06header\x18\x0f \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12\x15\n" +
 	"\x03key\x18\x10 \x01(\fH\x05R\x03key\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"key_offset\x18\x11 \x01(\x04H\x06R\tkeyOffset\x88\x01\x01B\x0f\n" +
+	"key_offset\x18\x11 \x01(\x04H\x06R\tkeyOffset\x88\x01\x01\x12C\n" +
+	"\x0farchive_failure\x18\x12 \x01(\x0e2\x1a.quorate.v1.ArchiveFailureR\x0earchiveFailureB\x0f\n" +
 	"\r_start_offsetB\x0e\n" +
 	"\f_next_offsetB\x0f\n" +
 	"\r_writer_epochB\x10\n" +
@@ -9473,7 +9544,13 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\xe9\x10\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xac\x01\n" +
+	"\x0eArchiveFailure\x12\x1f\n" +
+	"\x1bARCHIVE_FAILURE_UNSPECIFIED\x10\x00\x12\"\n" +
+	"\x1eARCHIVE_FAILURE_NOT_CONFIGURED\x10\x01\x12\x1e\n" +
+	"\x1aARCHIVE_FAILURE_UNREADABLE\x10\x02\x12\x18\n" +
+	"\x14ARCHIVE_FAILURE_SLOW\x10\x03\x12\x1b\n" +
+	"\x17ARCHIVE_FAILURE_DAMAGED\x10\x042\xe9\x10\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -9518,7 +9595,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_log_proto_rawDescData
 }
 
-var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
+var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
 var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
@@ -9533,304 +9610,306 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(CleanupPolicy)(0),              // 9: quorate.v1.CleanupPolicy
 	(Effect)(0),                     // 10: quorate.v1.Effect
 	(ErrorKind)(0),                  // 11: quorate.v1.ErrorKind
-	(*Record)(nil),                  // 12: quorate.v1.Record
-	(*Header)(nil),                  // 13: quorate.v1.Header
-	(*RecordBatch)(nil),             // 14: quorate.v1.RecordBatch
-	(*Producer)(nil),                // 15: quorate.v1.Producer
-	(*RecordSequence)(nil),          // 16: quorate.v1.RecordSequence
-	(*AppendConditions)(nil),        // 17: quorate.v1.AppendConditions
-	(*KeyCondition)(nil),            // 18: quorate.v1.KeyCondition
-	(*Packed)(nil),                  // 19: quorate.v1.Packed
-	(*AppendPart)(nil),              // 20: quorate.v1.AppendPart
-	(*AppendRequest)(nil),           // 21: quorate.v1.AppendRequest
-	(*AppendResponse)(nil),          // 22: quorate.v1.AppendResponse
-	(*AppendedPart)(nil),            // 23: quorate.v1.AppendedPart
-	(*AppendStreamRequest)(nil),     // 24: quorate.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),    // 25: quorate.v1.AppendStreamResponse
-	(*AppendMultiRequest)(nil),      // 26: quorate.v1.AppendMultiRequest
-	(*AppendMultiResponse)(nil),     // 27: quorate.v1.AppendMultiResponse
-	(*Stamp)(nil),                   // 28: quorate.v1.Stamp
-	(*LogInfo)(nil),                 // 29: quorate.v1.LogInfo
-	(*Ancestor)(nil),                // 30: quorate.v1.Ancestor
-	(*Attributes)(nil),              // 31: quorate.v1.Attributes
-	(*Attribute)(nil),               // 32: quorate.v1.Attribute
-	(*Retention)(nil),               // 33: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 34: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 35: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 36: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 37: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 38: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 39: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 40: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 41: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 42: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 43: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 44: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 45: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 46: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 47: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 48: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 49: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 50: quorate.v1.SetReadLevelResponse
-	(*SetAttributesRequest)(nil),    // 51: quorate.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),   // 52: quorate.v1.SetAttributesResponse
-	(*SetRetentionRequest)(nil),     // 53: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 54: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 55: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 56: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 57: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 58: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 59: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 60: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 61: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 62: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 63: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 64: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 65: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 66: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 67: quorate.v1.CursorInfo
-	(*CursorCommit)(nil),            // 68: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 69: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 70: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 71: quorate.v1.CommitCursorRequest
-	(*CommitCursorResponse)(nil),    // 72: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 73: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 74: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 75: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 76: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 77: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 78: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 79: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 80: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 81: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 82: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 83: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 84: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 85: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 86: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 87: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 88: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 89: quorate.v1.TailRequest
-	(*TailManyRequest)(nil),         // 90: quorate.v1.TailManyRequest
-	(*TaggedTail)(nil),              // 91: quorate.v1.TaggedTail
-	(*TailCredit)(nil),              // 92: quorate.v1.TailCredit
-	(*TailManyResponse)(nil),        // 93: quorate.v1.TailManyResponse
-	(*TailAnswer)(nil),              // 94: quorate.v1.TailAnswer
-	(*ReadResponse)(nil),            // 95: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 96: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 97: quorate.v1.Row
-	(*TableLimits)(nil),             // 98: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 99: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 100: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 101: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 102: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 103: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 104: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 105: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 106: quorate.v1.ScanTableResponse
-	(*DeleteRowsRequest)(nil),       // 107: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 108: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 109: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 110: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 111: quorate.v1.ErrorDetail
+	(ArchiveFailure)(0),             // 12: quorate.v1.ArchiveFailure
+	(*Record)(nil),                  // 13: quorate.v1.Record
+	(*Header)(nil),                  // 14: quorate.v1.Header
+	(*RecordBatch)(nil),             // 15: quorate.v1.RecordBatch
+	(*Producer)(nil),                // 16: quorate.v1.Producer
+	(*RecordSequence)(nil),          // 17: quorate.v1.RecordSequence
+	(*AppendConditions)(nil),        // 18: quorate.v1.AppendConditions
+	(*KeyCondition)(nil),            // 19: quorate.v1.KeyCondition
+	(*Packed)(nil),                  // 20: quorate.v1.Packed
+	(*AppendPart)(nil),              // 21: quorate.v1.AppendPart
+	(*AppendRequest)(nil),           // 22: quorate.v1.AppendRequest
+	(*AppendResponse)(nil),          // 23: quorate.v1.AppendResponse
+	(*AppendedPart)(nil),            // 24: quorate.v1.AppendedPart
+	(*AppendStreamRequest)(nil),     // 25: quorate.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),    // 26: quorate.v1.AppendStreamResponse
+	(*AppendMultiRequest)(nil),      // 27: quorate.v1.AppendMultiRequest
+	(*AppendMultiResponse)(nil),     // 28: quorate.v1.AppendMultiResponse
+	(*Stamp)(nil),                   // 29: quorate.v1.Stamp
+	(*LogInfo)(nil),                 // 30: quorate.v1.LogInfo
+	(*Ancestor)(nil),                // 31: quorate.v1.Ancestor
+	(*Attributes)(nil),              // 32: quorate.v1.Attributes
+	(*Attribute)(nil),               // 33: quorate.v1.Attribute
+	(*Retention)(nil),               // 34: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 35: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 36: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 37: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 38: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 39: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 40: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 41: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 42: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 43: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 44: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 45: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 46: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 47: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 48: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 49: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 50: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 51: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 52: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 53: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 54: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 55: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 56: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 57: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 58: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 59: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 60: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 61: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 62: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 63: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 64: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 65: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 66: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 67: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 68: quorate.v1.CursorInfo
+	(*CursorCommit)(nil),            // 69: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 70: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 71: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 72: quorate.v1.CommitCursorRequest
+	(*CommitCursorResponse)(nil),    // 73: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 74: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 75: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 76: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 77: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 78: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 79: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 80: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 81: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 82: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 83: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 84: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 85: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 86: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 87: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 88: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 89: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 90: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 91: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 92: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 93: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 94: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 95: quorate.v1.TailAnswer
+	(*ReadResponse)(nil),            // 96: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 97: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 98: quorate.v1.Row
+	(*TableLimits)(nil),             // 99: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 100: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 101: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 102: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 103: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 104: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 105: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 106: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 107: quorate.v1.ScanTableResponse
+	(*DeleteRowsRequest)(nil),       // 108: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 109: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 110: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 111: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 112: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
-	13,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
-	12,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
-	16,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
-	15,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
-	18,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
+	14,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
+	13,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
+	17,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
+	16,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
+	19,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
 	0,   // 5: quorate.v1.Packed.packing:type_name -> quorate.v1.Packing
-	12,  // 6: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
-	17,  // 7: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
-	19,  // 8: quorate.v1.AppendPart.packed:type_name -> quorate.v1.Packed
-	20,  // 9: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
+	13,  // 6: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
+	18,  // 7: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
+	20,  // 8: quorate.v1.AppendPart.packed:type_name -> quorate.v1.Packed
+	21,  // 9: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
 	1,   // 10: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
-	23,  // 11: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
-	28,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
-	21,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
-	22,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	111, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
-	20,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
+	24,  // 11: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
+	29,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
+	22,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
+	23,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
+	112, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	21,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	62,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
-	23,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
-	28,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	34,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	33,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	101, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	31,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
-	30,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
-	32,  // 26: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	63,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	24,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
+	29,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
+	35,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	34,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	102, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	32,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	31,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
+	33,  // 26: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
 	2,   // 27: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
 	4,   // 28: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	34,  // 29: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	33,  // 30: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	98,  // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	31,  // 32: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
-	29,  // 33: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	28,  // 34: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	79,  // 35: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	29,  // 36: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	82,  // 37: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	79,  // 38: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	29,  // 39: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	82,  // 40: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	28,  // 41: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	28,  // 42: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	28,  // 43: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	28,  // 44: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	34,  // 45: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	29,  // 46: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	28,  // 47: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	31,  // 48: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
-	29,  // 49: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
-	28,  // 50: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
-	33,  // 51: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	29,  // 52: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	28,  // 53: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	35,  // 29: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	34,  // 30: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	99,  // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	32,  // 32: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	30,  // 33: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	29,  // 34: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	80,  // 35: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	30,  // 36: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	83,  // 37: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	80,  // 38: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	30,  // 39: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	83,  // 40: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	29,  // 41: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	29,  // 42: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	29,  // 43: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	29,  // 44: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	35,  // 45: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	30,  // 46: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	29,  // 47: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	32,  // 48: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	30,  // 49: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	29,  // 50: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	34,  // 51: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	30,  // 52: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	29,  // 53: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
 	3,   // 54: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	55,  // 55: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	56,  // 56: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	59,  // 57: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	60,  // 58: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	28,  // 59: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	61,  // 60: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	61,  // 61: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	62,  // 62: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	28,  // 63: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	79,  // 64: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	67,  // 65: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	82,  // 66: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	56,  // 55: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	57,  // 56: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	60,  // 57: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	61,  // 58: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	29,  // 59: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	62,  // 60: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	62,  // 61: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	63,  // 62: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	29,  // 63: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	80,  // 64: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	68,  // 65: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	83,  // 66: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
 	3,   // 67: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	73,  // 68: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	74,  // 69: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	68,  // 70: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	68,  // 71: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	28,  // 72: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	74,  // 68: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	75,  // 69: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	69,  // 70: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	69,  // 71: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	29,  // 72: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	3,   // 73: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	55,  // 74: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	74,  // 75: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	67,  // 76: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	28,  // 77: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	28,  // 78: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	56,  // 74: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	75,  // 75: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	68,  // 76: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	29,  // 77: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	29,  // 78: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	4,   // 79: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
 	5,   // 80: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	80,  // 81: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	81,  // 81: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
 	7,   // 82: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
 	6,   // 83: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	81,  // 84: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	34,  // 85: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	83,  // 86: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	79,  // 87: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	82,  // 84: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	35,  // 85: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	84,  // 86: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	80,  // 87: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
 	0,   // 88: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
-	86,  // 89: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	84,  // 90: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	103, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	88,  // 92: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	95,  // 93: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	111, // 94: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	87,  // 89: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	85,  // 90: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	104, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	89,  // 92: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	96,  // 93: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	112, // 94: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
 	8,   // 95: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	104, // 96: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	83,  // 97: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	79,  // 98: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	102, // 99: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	105, // 96: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	84,  // 97: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	80,  // 98: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	103, // 99: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
 	0,   // 100: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
-	91,  // 101: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
-	92,  // 102: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
-	89,  // 103: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
-	94,  // 104: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
-	95,  // 105: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	111, // 106: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
-	82,  // 107: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	96,  // 108: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	97,  // 109: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	15,  // 110: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	19,  // 111: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
-	12,  // 112: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	99,  // 113: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	92,  // 101: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	93,  // 102: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	90,  // 103: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	95,  // 104: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	96,  // 105: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	112, // 106: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	83,  // 107: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	97,  // 108: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	98,  // 109: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	16,  // 110: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	20,  // 111: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	13,  // 112: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	100, // 113: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
 	9,   // 114: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	99,  // 115: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	33,  // 116: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	98,  // 117: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	79,  // 118: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	82,  // 119: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	97,  // 120: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	79,  // 121: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	82,  // 122: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	97,  // 123: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	100, // 115: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	34,  // 116: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	99,  // 117: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	80,  // 118: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	83,  // 119: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	98,  // 120: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	80,  // 121: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	83,  // 122: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	98,  // 123: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
 	1,   // 124: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	28,  // 125: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	98,  // 126: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	100, // 127: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	29,  // 128: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	28,  // 129: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	29,  // 125: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	99,  // 126: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	101, // 127: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	30,  // 128: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	29,  // 129: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
 	11,  // 130: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
 	10,  // 131: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	81,  // 132: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	28,  // 133: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	82,  // 134: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	35,  // 135: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	37,  // 136: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	39,  // 137: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	41,  // 138: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	43,  // 139: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	45,  // 140: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	49,  // 141: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	53,  // 142: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	51,  // 143: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	47,  // 144: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	21,  // 145: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	24,  // 146: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	26,  // 147: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	57,  // 148: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	63,  // 149: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	69,  // 150: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	65,  // 151: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	75,  // 152: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	71,  // 153: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	77,  // 154: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	84,  // 155: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	85,  // 156: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	89,  // 157: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	90,  // 158: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	103, // 159: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	105, // 160: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	109, // 161: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	107, // 162: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	36,  // 163: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	38,  // 164: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	40,  // 165: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	42,  // 166: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	44,  // 167: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	46,  // 168: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	50,  // 169: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	54,  // 170: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	52,  // 171: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	48,  // 172: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	22,  // 173: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	25,  // 174: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	27,  // 175: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	58,  // 176: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	64,  // 177: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	70,  // 178: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	66,  // 179: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	76,  // 180: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	72,  // 181: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	78,  // 182: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	95,  // 183: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	87,  // 184: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	95,  // 185: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	93,  // 186: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	104, // 187: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	106, // 188: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	110, // 189: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	108, // 190: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	163, // [163:191] is the sub-list for method output_type
-	135, // [135:163] is the sub-list for method input_type
-	135, // [135:135] is the sub-list for extension type_name
-	135, // [135:135] is the sub-list for extension extendee
-	0,   // [0:135] is the sub-list for field type_name
+	82,  // 132: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	29,  // 133: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	83,  // 134: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	12,  // 135: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	36,  // 136: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	38,  // 137: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	40,  // 138: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	42,  // 139: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	44,  // 140: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	46,  // 141: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	50,  // 142: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	54,  // 143: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	52,  // 144: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	48,  // 145: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	22,  // 146: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	25,  // 147: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	27,  // 148: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	58,  // 149: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	64,  // 150: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	70,  // 151: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	66,  // 152: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	76,  // 153: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	72,  // 154: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	78,  // 155: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	85,  // 156: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	86,  // 157: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	90,  // 158: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	91,  // 159: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	104, // 160: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	106, // 161: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	110, // 162: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	108, // 163: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	37,  // 164: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	39,  // 165: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	41,  // 166: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	43,  // 167: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	45,  // 168: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	47,  // 169: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	51,  // 170: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	55,  // 171: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	53,  // 172: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	49,  // 173: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	23,  // 174: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	26,  // 175: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	28,  // 176: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	59,  // 177: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	65,  // 178: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	71,  // 179: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	67,  // 180: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	77,  // 181: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	73,  // 182: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	79,  // 183: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	96,  // 184: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	88,  // 185: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	96,  // 186: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	94,  // 187: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	105, // 188: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	107, // 189: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	111, // 190: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	109, // 191: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	164, // [164:192] is the sub-list for method output_type
+	136, // [136:164] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -9907,7 +9986,7 @@ func file_quorate_v1_log_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
-			NumEnums:      12,
+			NumEnums:      13,
 			NumMessages:   100,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -1,6 +1,7 @@
 //! `quorate placement` and `quorate group move`.
 
 mod document;
+mod zones;
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +10,15 @@ use quorate_kit::{
     exit::Failure,
     options::Global,
     output::{Output, units},
+    sdk,
 };
 
 use self::document::Document;
 pub(super) use self::document::{critical_zones, list};
-use super::member::{self, Group, Polled};
+use super::{
+    member::{self, Group, Polled},
+    nodes,
+};
 use crate::args::{MoveArgs, PlacementArgs, PlacementCommand};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -29,6 +34,13 @@ pub async fn run(args: &PlacementArgs, global: &Global, output: Output) -> Resul
         None => None,
         Some(PlacementCommand::Enable { replicas }) => {
             let now = first.placement().await?.map.map(|map| map.replicas);
+            if now.is_none() {
+                let answers = nodes::ask_all(&sdk::client(global)?).await;
+                let zones = nodes::answered(&answers).map(|node| (node.node_id, &*node.zone));
+                if let Some(warning) = zones::warning(&zones.collect()) {
+                    output.remark(&format!("warning: {warning}"));
+                }
+            }
             Some(Change::Replicas(replicas.or(now).unwrap_or(3)))
         }
         Some(PlacementCommand::Pause) => Some(Change::Paused(true)),

@@ -15,6 +15,7 @@ use super::{
     is_member, lag,
     links::{self, LinkView},
     problems,
+    services::{self, ServiceView},
 };
 
 /// The whole status.
@@ -27,6 +28,7 @@ pub(super) struct Document<'a> {
     nodes: Vec<NodeView<'a>>,
     /// Also those of which no replica has answered.
     groups: Vec<GroupSummary>,
+    services: Vec<ServiceView<'a>>,
 }
 
 #[derive(Serialize)]
@@ -144,6 +146,7 @@ impl<'a> Document<'a> {
             alarms,
             nodes: nodes.collect(),
             groups: groups::summaries(answers),
+            services: services::views(answers),
         }
     }
 }

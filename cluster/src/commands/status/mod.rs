@@ -6,6 +6,7 @@ pub(super) mod groups;
 mod links;
 #[cfg(test)]
 mod placement_tests;
+mod services;
 mod table;
 
 use std::{io::IsTerminal, time::Duration};
@@ -16,7 +17,7 @@ use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
     output::Output,
-    sdk,
+    sdk, target,
 };
 use quorate_proto::{alarms::joined, v1::Role};
 
@@ -51,13 +52,16 @@ async fn once(
 ) -> Result<Exit, Failure> {
     let answers = nodes::ask_all(client).await;
     let problems = problems(&answers);
-    output.answer(&Document::of(&answers), || {
+    output.answer_verbatim(&Document::of(&answers), || {
         let lines = problems.iter().map(|line| format!("! {line}\n"));
         let alarms = joined(answered(&answers));
+        let nodes = groups::text(&answers) + &table::text(&answers, args.all, output.color);
+        let advice: String = lines.chain(alarms::lines(&alarms)).collect();
+        // The services' own text is no advice, so nothing in it is completed as a command.
         before.to_owned()
-            + &groups::text(&answers)
-            + &table::text(&answers, args.all, output.color)
-            + &lines.chain(alarms::lines(&alarms)).collect::<String>()
+            + &target::qualify(&nodes)
+            + &services::text(&answers, output.color)
+            + &target::qualify(&advice)
     })?;
     Ok(if problems.is_empty() { Exit::Ok } else { Exit::Refused })
 }

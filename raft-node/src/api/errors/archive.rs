@@ -1,21 +1,27 @@
 //! Failures of reads from the archive. None of them is `TRIMMED`, because readers may skip what is trimmed.
 //!
-//! The SDK and the command line tell them from failures of the cluster by the words " the archive, ".
+//! Their wording has to stay: clients of release 0.8.0 recognise them by the words " the archive, ", and by " archive."
+//! if the node's settings are the cause.
 
 use std::{fmt::Display, time::Duration};
 
-use quorate_proto::v1::ErrorKind;
+use quorate_proto::v1::{ArchiveFailure, ErrorKind};
 
 use super::ApiError;
 
 impl ApiError {
+    fn of_archive(mut self, failure: ArchiveFailure) -> Self {
+        self.0.set_archive_failure(failure);
+        self
+    }
+
     /// A log has archive reads, but this node has no archive.
     pub fn no_archive(name: &str, start: u64) -> Self {
         let message = format!(
             "log {name:?} serves the records before offset {start} from the archive, but this node \
              has no archive.url. Set it on every node, or turn the log's archive reads off"
         );
-        Self::of(ErrorKind::Unavailable, message)
+        Self::of(ErrorKind::Unavailable, message).of_archive(ArchiveFailure::NotConfigured)
     }
 
     /// The archive's store failed.
@@ -24,7 +30,7 @@ impl ApiError {
             "these records are only in the archive, and this node can't read it. Try again later, \
              or check the node's archive.* settings: {why}"
         );
-        Self::of(ErrorKind::Unavailable, message)
+        Self::of(ErrorKind::Unavailable, message).of_archive(ArchiveFailure::Unreadable)
     }
 
     /// The archive's store is slow, or other reads keep it busy.
@@ -34,11 +40,35 @@ impl ApiError {
              again; if this persists, check the store, and the node's log for the reason",
             waited.as_millis()
         );
-        Self::of(ErrorKind::Unavailable, message)
+        Self::of(ErrorKind::Unavailable, message).of_archive(ArchiveFailure::Slow)
     }
 
     /// An object of the archive is missing or damaged.
     pub fn archive_damaged(why: &impl Display) -> Self {
         Self::corrupt(format!("these records are only in the archive, which is damaged: {why}"))
+            .of_archive(ArchiveFailure::Damaged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::Error;
+
+    use super::*;
+
+    #[test]
+    fn each_failure_has_its_field_and_the_wording_of_release_0_8_0() {
+        let failures = [
+            (ApiError::no_archive("l", 5), ArchiveFailure::NotConfigured),
+            (ApiError::archive_failed(&"why"), ArchiveFailure::Unreadable),
+            (ApiError::archive_slow(Duration::ZERO), ArchiveFailure::Slow),
+            (ApiError::archive_damaged(&"why"), ArchiveFailure::Damaged),
+        ];
+        for (ApiError(mut detail), failure) in failures {
+            assert_eq!(detail.archive_failure(), failure);
+            assert!(detail.message.contains(" the archive, "), "{}", detail.message);
+            detail.set_archive_failure(ArchiveFailure::Unspecified);
+            assert_eq!(Error::from_detail(*detail).archive_failure(), Some(failure));
+        }
     }
 }

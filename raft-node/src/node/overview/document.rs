@@ -19,6 +19,7 @@ use super::{
     history::{History, Size},
     logs::Logs,
     placement::{Placement, is_behind},
+    services::{Service, services},
     topics::{Gateway, Topics, gateways},
     verdict::{self, Missing, Verdict},
 };
@@ -49,6 +50,7 @@ pub(super) struct Document {
     leader_changes: Vec<Change>,
     cursors: Cursors,
     topics: Topics,
+    services: Vec<Service>,
     kafka_gateways: Vec<Gateway>,
     archives: Vec<Archive>,
     logs: Logs,
@@ -275,6 +277,7 @@ impl Document {
                 .update(recent.clone().flat_map(|recent| &recent.leader_changes)),
             cursors: Cursors::of(recent.clone(), size.groups, logs.shown),
             topics: Topics::of(recent.clone(), logs.shown),
+            services: services(statuses(answers).map(|(_, status)| status), logs.shown),
             kafka_gateways: gateways(recent.clone(), logs.shown),
             history: History::of(recent, size),
             alarms,

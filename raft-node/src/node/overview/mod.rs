@@ -5,6 +5,7 @@
 //! - `logs`: the busiest and the largest logs.
 //! - `cursors`: the cursors that lag most.
 //! - `topics`: the topics with their lag, and the Kafka gateways.
+//! - `services`: the gateways, archivers and mirrors.
 //! - `placement`: which nodes have each group, and the moves.
 //! - `document`: what the page shows, as JSON.
 //!
@@ -15,6 +16,7 @@ mod document;
 mod history;
 mod logs;
 mod placement;
+mod services;
 mod topics;
 mod verdict;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, Error, ErrorKind};
+use quorate_client::{ArchiveFailure, Client, Error, ErrorKind};
 use quorate_kit::output::Output;
 
 use super::{
@@ -55,10 +55,9 @@ async fn probe(client: &Client, log: &Log) -> Result<(), Error> {
     let read = loop {
         let read =
             hasty.read(&log.name).from_offset(log.offsets.start - 1).max_records(1).open().await;
-        // A node that can't use the archive names its settings.
         let is_slow = read.as_ref().is_err_and(|error| {
             matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
-                && !error.message().contains(" archive.")
+                && matches!(error.archive_failure(), None | Some(ArchiveFailure::Slow))
         });
         if !is_slow || attempts == PROBES {
             break read;

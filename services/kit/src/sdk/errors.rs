@@ -108,7 +108,7 @@ fn advice(error: &Error) -> Option<String> {
         return None;
     }
     // The node is healthy, and the other replicas don't have these records either.
-    if error.message().contains(" the archive, ") {
+    if error.archive_failure().is_some() {
         let verify = || "quorate archive verify shows which records are affected".into();
         let mut attempts = error.attempts().iter().chain([error]);
         return attempts.any(|attempt| attempt.kind() == ErrorKind::Corrupt).then(verify);
