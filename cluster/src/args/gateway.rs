@@ -1,7 +1,10 @@
 //! The arguments of `quorate gateway`.
 
+use std::time::Duration;
+
 use clap::Args;
 use quorate_kafka::KafkaArgs;
+use quorate_kit::{output::units, service::ServiceArgs};
 
 /// Serve the cluster over HTTP, or to Kafka clients.
 #[derive(Clone, Debug, Args)]
@@ -10,6 +13,7 @@ use quorate_kafka::KafkaArgs;
     quorate gateway\n  \
     quorate gateway --allow-origin http://localhost:3000\n  \
     quorate gateway --listen 0.0.0.0:7180 --require-token\n  \
+    quorate gateway --metrics 127.0.0.1:7380 --stop-delay 5s --log-format json\n  \
     quorate gateway --kafka 127.0.0.1:9092\n  \
     quorate gateway --kafka 0.0.0.0:9092 --advertise kafka1.example:9092 --require-token \
     --kafka-certificate client-kafka.pem --kafka-key client-kafka.key\n\n\
@@ -26,4 +30,11 @@ pub struct GatewayArgs {
     pub http: quorate_gateway::GatewayArgs,
     #[command(flatten)]
     pub kafka: KafkaArgs,
+    #[command(flatten)]
+    pub service: ServiceArgs,
+    /// After SIGTERM or Ctrl-C, fail /readyz but keep serving for this long, so that load balancers
+    /// can remove the gateway before its ports close
+    #[arg(long, value_name = "TIME", default_value = "0s", help_heading = "Monitoring")]
+    #[arg(value_parser = units::parse_duration_or_zero)]
+    pub stop_delay: Duration,
 }

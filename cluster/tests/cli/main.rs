@@ -35,6 +35,7 @@ mod restore;
 mod retention;
 mod scripts;
 mod service_list;
+mod services;
 mod sites;
 mod slow_line;
 mod split_guard;

@@ -15,7 +15,7 @@ use crate::{
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate archive run --archive ./backup --once\n  \
-    quorate archive run --archive s3://backups/prod --keep 30d\n  \
+    quorate archive run --archive s3://backups/prod --keep 30d --metrics 127.0.0.1:7381\n  \
     quorate archive status s3://backups/prod\n\n\
     An archive is a continuous copy of logs, with their cursors. It consists of chains. A chain \
     begins with a full copy, and each round adds what has changed since the previous one.")]
@@ -100,7 +100,7 @@ pub(crate) struct RunArgs {
     #[arg(env = "QUORATE_ARCHIVE_TO", hide_env_values = true)]
     pub to: String,
     /// Store what has changed, and exit
-    #[arg(long)]
+    #[arg(long, conflicts_with = "metrics")]
     pub once: bool,
     /// Archive only this log or topic, or the logs that match a pattern such as 'orders/*'; can be repeated
     #[arg(long, value_name = "PATTERN", env = "QUORATE_ARCHIVE_LOGS")]
@@ -140,6 +140,8 @@ pub(crate) struct RunArgs {
     pub no_verify: bool,
     #[command(flatten)]
     pub store: StoreArgs,
+    #[command(flatten)]
+    pub service: quorate_kit::service::ServiceArgs,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -220,8 +222,15 @@ pub(crate) fn store(
     global: &Global,
     single_writer: bool,
 ) -> Result<Store, Failure> {
-    let options = StoreOptions { retry_for: global.given_timeout, single_writer, ..args.options() };
-    Store::new(url, &options).map_err(failure)
+    Store::new(url, &store_options(args, global, single_writer)).map_err(failure)
+}
+
+pub(crate) fn store_options(
+    args: &StoreArgs,
+    global: &Global,
+    single_writer: bool,
+) -> StoreOptions {
+    StoreOptions { retry_for: global.given_timeout, single_writer, ..args.options() }
 }
 
 fn parse_every(text: &str) -> Result<Duration, String> {

@@ -37,8 +37,8 @@ use quorate_kit::{
     output::Output,
 };
 
-pub use self::args::ArchiveArgs;
 use self::args::ArchiveCommand;
+pub use self::{args::ArchiveArgs, run::metrics::METRICS};
 
 /// Runs `quorate archive`.
 /// The future is boxed so that its code is compiled in this crate, not in the caller's.

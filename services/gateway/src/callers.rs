@@ -38,7 +38,7 @@ impl Callers {
     /// An address or a file is invalid.
     pub fn new(global: &Global, require_token: bool) -> Result<Self, Failure> {
         let own = (!require_token).then(|| sdk::client(global)).transpose()?;
-        let cluster = Global { certificate: None, key: None, token_file: None, ..global.clone() };
+        let cluster = global.without_credentials();
         let anonymous = (sdk::builder(&cluster).build()?, Mutex::default());
         Ok(Self { own, cluster, anonymous, known: Mutex::default() })
     }
@@ -86,7 +86,7 @@ impl Callers {
             return Ok(client.clone());
         }
         // It fails only if the token would be sent in plaintext.
-        let client = sdk::builder(&self.cluster).token(token.secret()).build();
+        let client = sdk::token_client(&self.cluster, &token);
         let client = client.map_err(|why| Problem::of(ErrorKind::Unsupported, why.message()))?;
         if known.len() >= MAX_KEPT {
             let oldest = known.iter().min_by_key(|(_, (_, used))| *used).map(|(hash, _)| *hash);

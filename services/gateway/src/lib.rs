@@ -17,6 +17,7 @@
 //! | `callers` | as whom the gateway calls the cluster |
 //! | `origins` | which web pages may use it |
 //! | `server` | connections |
+//! | `metrics` | what is counted |
 
 mod answers;
 mod append;
@@ -31,6 +32,7 @@ mod cursors;
 mod health;
 mod json;
 mod logs;
+mod metrics;
 mod names;
 mod operations;
 mod origins;
@@ -44,7 +46,12 @@ mod topic_records;
 mod topics;
 mod upload;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    slice,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use axum::{
     body::Body,
@@ -53,14 +60,16 @@ use axum::{
 };
 use futures::future::LocalBoxFuture;
 use quorate_kit::{
-    exit::{Failure, interrupt},
+    exit::Failure,
     options::Global,
     output::Output,
+    service::{Probe, Service, Site},
 };
 use tokio::{net::TcpListener, sync::watch, time};
 
 pub use self::{
     args::GatewayArgs,
+    metrics::METRICS,
     origins::{Origin, parse as parse_origin},
 };
 use self::{
@@ -100,6 +109,7 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// Everything that requests share.
 struct App {
+    service: Service,
     callers: Callers,
     origins: Origins,
     budget: Budget,
@@ -107,7 +117,7 @@ struct App {
     stopping: watch::Sender<bool>,
 }
 
-/// Serves until it is interrupted, and then ends the requests in progress.
+/// Serves until the process is asked to stop, and then ends the requests in progress.
 /// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
@@ -116,11 +126,19 @@ pub fn run<'a>(
     args: &'a GatewayArgs,
     global: &'a Global,
     output: Output,
+    service: Service,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
         let address = args.address();
         check_exposure(address, args, global)?;
+        let used = if args.require_token { global.without_credentials() } else { global.clone() };
+        tokio::select! {
+            () = service.wait_for_credentials(&used, Site::Own) => {}
+            () = service.stopping() => return Ok(()),
+        }
+        service.watch_cluster(&used, Site::Own);
         let app = Arc::new(App {
+            service: service.clone(),
             callers: Callers::new(global, args.require_token)?,
             origins: Origins(args.allowed_origins.clone()),
             budget: Budget::default(),
@@ -128,10 +146,15 @@ pub fn run<'a>(
         });
         let cannot_listen = |why| Failure::refused(format!("can't listen on {address}: {why}"));
         let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+        // It stays ready while the cluster is down: callers learn more from its errors than from a
+        // load balancer without a target.
+        service.set_ready(true);
         announce(listener.local_addr().map_err(cannot_listen)?, args, global, output)?;
         tokio::select! {
-            never = server::accept(&listener, &app) => match never {},
-            _ = interrupt() => drop(listener),
+            never = service.accept(listener, |stream, _| server::connection(stream, app.clone())) => {
+                match never {}
+            }
+            () = service.stopping() => {}
         }
         app.stopping.send_replace(true);
         let ended = async {
@@ -141,7 +164,7 @@ pub fn run<'a>(
         };
         tokio::select! {
             () = ended => Ok(()),
-            again = interrupt() => Err(again),
+            again = service.aborted() => Err(again),
         }
     })
 }
@@ -198,15 +221,24 @@ fn announce(
 impl App {
     async fn answer(&self, request: Request<Body>) -> Response {
         let (parts, body) = request.into_parts();
+        if let Some(probe) = Probe::of(&parts.method, parts.uri.path()) {
+            return probe.answer(slice::from_ref(&self.service)).map(Body::from);
+        }
+        let began = Instant::now();
+        let found = operations::find(parts.method.as_str(), parts.uri.path());
+        let operation = match &found {
+            Found::Operation(operation, _) => Some(*operation),
+            Found::OtherMethods(_) | Found::Nothing => None,
+        };
         let mut upload = Upload::new(body, &parts.headers, self.budget.clone());
-        let (mut answer, for_page) = match self.admit(&parts).await {
-            Err(problem) => (problem.answer(), HeaderMap::new()),
+        let (mut answer, for_page) = match self.admit(&parts, operation).await {
+            Err(problem) => (self.refuse(problem), HeaderMap::new()),
             Ok(for_page) if origins::is_preflight(&parts.method, &parts.headers) => {
                 (answers::no_content(), for_page)
             }
             Ok(for_page) => {
-                let answer = self.perform(&parts, &mut upload).await;
-                (answer.unwrap_or_else(Problem::answer), for_page)
+                let answer = self.perform(&parts, found, &mut upload).await;
+                (answer.unwrap_or_else(|problem| self.refuse(problem)), for_page)
             }
         };
         upload.drain();
@@ -215,20 +247,27 @@ impl App {
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         // A browser must not take a record for a script or a page.
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        metrics::count_answer(self.service.metrics(), operation, answer.status(), began.elapsed());
         answer
     }
 
+    fn refuse(&self, problem: Problem) -> Response {
+        metrics::count_error(self.service.metrics(), &problem);
+        problem.answer()
+    }
+
     /// The headers for the web page that sent the request, if one did.
-    async fn admit(&self, parts: &Parts) -> Result<HeaderMap, Problem> {
+    async fn admit(
+        &self,
+        parts: &Parts,
+        operation: Option<&Operation>,
+    ) -> Result<HeaderMap, Problem> {
         let for_page = self.origins.check(&parts.headers)?;
         let Err(refusal) = self.origins.check_name(&parts.method, &parts.headers) else {
             return Ok(for_page);
         };
         // A page that has rebound its name gains nothing from the files, and has no valid token.
-        let is_file = matches!(
-            operations::find(parts.method.as_str(), parts.uri.path()),
-            Found::Operation(Operation { action: Action::File(..), .. }, _)
-        );
+        let is_file = matches!(operation, Some(Operation { action: Action::File(..), .. }));
         let has_token = parts.headers.contains_key(header::AUTHORIZATION);
         if is_file || has_token && self.callers.cluster_checks_tokens().await? {
             return Ok(for_page);
@@ -240,9 +279,14 @@ impl App {
         Err(refusal)
     }
 
-    async fn perform(&self, parts: &Parts, upload: &mut Upload) -> Result<Response, Problem> {
+    async fn perform(
+        &self,
+        parts: &Parts,
+        found: Found,
+        upload: &mut Upload,
+    ) -> Result<Response, Problem> {
         let (method, path) = (parts.method.as_str(), parts.uri.path());
-        let (operation, log) = match operations::find(method, path) {
+        let (operation, log) = match found {
             Found::Operation(operation, log) => (operation, log),
             Found::OtherMethods(methods) => return Err(Problem::no_method(path, method, &methods)),
             Found::Nothing => return Err(Problem::no_path(path)),

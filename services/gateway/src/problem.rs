@@ -146,6 +146,11 @@ impl Problem {
         self.error.is_retryable()
     }
 
+    /// The field `kind` of the document.
+    pub fn kind_name(&self) -> &'static str {
+        if self.no_row { "KEY_NOT_FOUND" } else { self.error.kind().name() }
+    }
+
     /// The document, on one line.
     pub fn text(&self) -> String {
         let document = Document {

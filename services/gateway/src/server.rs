@@ -5,11 +5,7 @@ use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use axum::{body::Body, http::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::watch,
-    time,
-};
+use tokio::{net::TcpStream, sync::watch};
 
 use super::App;
 
@@ -19,22 +15,8 @@ const HEADERS_WITHIN: Duration = Duration::from_secs(75);
 /// Request line and headers together. The longest name of a log takes 765 bytes in a path.
 const MAX_HEADER_BYTES: usize = 32 << 10;
 
-/// The pause when no connection can be accepted, mostly because the process has too many files open.
-const PAUSE: Duration = Duration::from_millis(50);
-
-/// Accepts connections until it is dropped.
-pub async fn accept(listener: &TcpListener, app: &Arc<App>) -> Infallible {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(connection(stream, app.clone()))),
-            Err(_) => time::sleep(PAUSE).await,
-        }
-    }
-}
-
-async fn connection(stream: TcpStream, app: Arc<App>) {
-    // Events are small, and each should leave at once. It fails only if the connection is gone.
-    let _ = stream.set_nodelay(true);
+/// Serves a connection until it ends, or the gateway stops.
+pub async fn connection(stream: TcpStream, app: Arc<App>) {
     let mut stopping: watch::Receiver<bool> = app.stopping.subscribe();
     let service = service_fn(move |request: Request<Incoming>| {
         let app = app.clone();

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`options`], [`endpoints`], [`profile`], [`other_sites`] | which cluster to use, and with which credentials |
 //! | [`sdk`] | the client SDK, set up from those options |
+//! | [`service`] | the runtime of services: log, metrics, probes, a graceful stop |
 //! | [`exit`], [`detail`] | exit codes and error messages, for people and for programs |
 //! | [`listing`] | the logs of the groups that are available |
 //! | [`access`] | changing principals, and copying them between clusters |
@@ -34,6 +35,7 @@ pub mod other_sites;
 pub mod output;
 pub mod profile;
 pub mod sdk;
+pub mod service;
 pub mod shell;
 pub mod target;
 pub mod ttl;

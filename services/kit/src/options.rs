@@ -66,6 +66,12 @@ impl Global {
         self.given_endpoints.clone().unwrap_or_else(default).urls(self.ca.is_some())
     }
 
+    /// The same cluster without this program's certificate and token, for acting as a caller.
+    #[must_use]
+    pub fn without_credentials(&self) -> Self {
+        Self { certificate: None, key: None, token_file: None, ..self.clone() }
+    }
+
     /// How long one request may take, retries included.
     #[must_use]
     pub fn timeout(&self) -> Duration {

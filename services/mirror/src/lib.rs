@@ -14,7 +14,7 @@
 //! | `failover`, `loss` | switch and forced promotion; what a promotion lost, and the rejoin |
 //! | `agreement`, `follow`, `retired` | up to where two sites agree; giving a copy another source; an old site that returns late |
 //! | `topics`, `lost_topics` | extending a link to whole topics; the topics in a loss |
-//! | `error`, `event` | what callers are told |
+//! | `error`, `event`, `observation` | what callers are told |
 //! | `commands` | `quorate mirror` |
 
 mod agreement;
@@ -28,6 +28,7 @@ mod follow;
 mod links;
 mod loss;
 mod lost_topics;
+mod observation;
 mod packer;
 pub mod planted;
 mod retired;
@@ -51,6 +52,7 @@ pub use self::{
     links::set_limits,
     loss::{Loss, LostLog, Sink},
     lost_topics::LostTopic,
+    observation::Observation,
     status::{Link, Role, Status, status},
 };
 
@@ -62,6 +64,7 @@ pub struct Mirror {
     other: Client,
     timing: Timing,
     listener: Arc<dyn Fn(Event) + Send + Sync>,
+    observer: Arc<dyn Fn(Observation<'_>) + Send + Sync>,
     faults: planted::Faults,
 }
 
@@ -84,7 +87,8 @@ impl Mirror {
     /// Only [`Self::create`], [`Self::switch`] and [`Self::follow`] treat the two sites differently.
     pub fn new(name: impl Into<String>, here: Client, other: Client) -> Self {
         let (name, timing, faults) = (name.into(), Timing::default(), planted::Faults::global());
-        Self { name, here, other, timing, listener: Arc::new(drop::<Event>), faults }
+        let listener = Arc::new(drop::<Event>);
+        Self { name, here, other, timing, listener, observer: Arc::new(|_| {}), faults }
     }
 
     /// Calls `listener` with each event. It must not block.
@@ -93,10 +97,23 @@ impl Mirror {
         Self { listener: Arc::new(listener), ..self }
     }
 
+    /// Calls `observer` with what a runner sees, for metrics. It must not block.
+    #[must_use]
+    pub fn on_observation(
+        self,
+        observer: impl Fn(Observation<'_>) + Send + Sync + 'static,
+    ) -> Self {
+        Self { observer: Arc::new(observer), ..self }
+    }
+
     /// Sets another pace.
     #[must_use]
     pub fn with_timing(self, timing: Timing) -> Self {
         Self { timing, ..self }
+    }
+
+    fn observe(&self, observation: Observation<'_>) {
+        (self.observer)(observation);
     }
 
     fn emit(&self, event: Event) {

@@ -10,7 +10,7 @@ use quorate_client::{Backoff, ErrorKind};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    Error, Event, Mirror, Result,
+    Error, Event, Mirror, Observation, Result,
     run::{BACKOFF, OF_THE_SOURCE, Run, back_off, jittered},
     site::{Site, is_copy},
     status,
@@ -69,6 +69,7 @@ impl Mirror {
             let error = match started {
                 Ok(mut run) => {
                     run.partial_topics = Some(service.grown.clone());
+                    self.observe(Observation::RunBegan);
                     service.report(Event::Copying { term: target.term(), reversed });
                     let error = match select(stop.as_mut(), run.work().boxed()).await {
                         Either::Left(_) => None,
@@ -80,6 +81,11 @@ impl Mirror {
                 }
                 Err(error) => error,
             };
+            let is_in_order = matches!(
+                error,
+                Error::Superseded | Error::GroupReturned | Error::TopicsGrew(_) | Error::Split
+            );
+            self.observe(Observation::RunEnded((!is_in_order).then_some(&error)));
             match error {
                 Error::Superseded | Error::GroupReturned => {}
                 Error::TopicsGrew(topics) => {
@@ -134,7 +140,9 @@ impl Service<'_> {
         self.follow_growth().await;
         let mut failing = None;
         loop {
-            let error = match self.check().await {
+            let checked = self.check().await;
+            self.mirror.observe(Observation::Checked(checked.as_ref().map(drop)));
+            let error = match checked {
                 Ok(Some(turn)) => return Ok(turn),
                 Ok(None) => {
                     failing = None;
@@ -222,6 +230,7 @@ impl Service<'_> {
                     }
                     self.active_failing_since = Some(since);
                 }
+                mirror.observe(Observation::StandingBy);
                 self.report(Event::Standby { runner: active.name });
                 Ok(None)
             }

@@ -8,7 +8,7 @@ use std::{
 
 use quorate_archive::{Archive, Chain, Damage, Point, Store};
 use quorate_client::{Client, GetAccessResponse};
-use quorate_kit::{options::Global, output::Output};
+use quorate_kit::{options::Global, output::Output, service::Service};
 use tokio::sync::{Notify, watch};
 
 use super::{
@@ -26,6 +26,7 @@ pub struct Archiver {
     pub timing: Timing,
     pub global: Global,
     pub output: Output,
+    pub service: Service,
     pub store: Store,
     pub archive: Archive,
     /// Of the holding cursors and the report.
@@ -76,7 +77,12 @@ impl Archiver {
     }
 
     pub fn trouble(&self, step: &'static str) -> Trouble {
-        Trouble::new(self.output, step, self.timing.max_backoff)
+        Trouble::new(self.service.step(), self.output, step, self.timing.max_backoff)
+    }
+
+    /// For a step that the operator may have left without its permission on purpose.
+    pub fn optional_trouble(&self, step: &'static str) -> Trouble {
+        Trouble::new(self.service.optional_step(), self.output, step, self.timing.max_backoff)
     }
 
     /// Notes a round that is in the store.

@@ -13,6 +13,7 @@
 //! | `upkeep` | beginning and deleting chains |
 //! | `scrub` | reading back what is stored |
 //! | `principals` | the principals' rules |
+//! | `keys`, `metrics` | the file with the bucket's keys; what is measured |
 //! | `once` | all of that for a single round |
 //! | `problem`, `timing` | failures and their messages; intervals and limits |
 //!
@@ -25,6 +26,8 @@ mod cautions;
 mod clock;
 mod exports;
 mod holds;
+mod keys;
+pub mod metrics;
 mod once;
 mod principals;
 mod problem;
@@ -38,11 +41,14 @@ mod topics;
 mod unreadable;
 mod upkeep;
 
+use std::time::Duration;
+
 use quorate_archive::Store;
 use quorate_kit::{
-    exit::{Exit, Failure, interrupt},
+    exit::{Exit, Failure},
     options::Global,
     output::{Output, units},
+    service::{Runtime, Service, ServiceKind, Site},
 };
 
 use self::{problem::Trouble, timing::Timing};
@@ -50,28 +56,53 @@ use crate::args::{self, RunArgs};
 
 pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
     let timing = Timing::new(args.every, args.alarm_after, args.period_to_keep(), args.once)?;
-    let store = args::store(&args.to, &args.store, global, args.single_writer)?;
     if args.once {
+        let service = Runtime::for_one_run(&args.service, output)?.service(ServiceKind::Archiver);
+        let store = args::store(&args.to, &args.store, global, args.single_writer)?;
         loop {
-            let (archiver, watcher) = start::start(args, timing, &store, global, output).await?;
+            let (archiver, watcher) =
+                start::start(args, timing, &store, global, output, &service).await?;
             tokio::select! {
                 ended = once::run(&archiver, watcher) => return ended,
                 () = archiver.outdated.notified() => {}
             }
         }
     }
-    let service = async {
+    let runtime = Runtime::start(&args.service, Duration::ZERO, output).await?;
+    let service = runtime.service(ServiceKind::Archiver);
+    metrics::begin(&service, timing);
+    // A round exists only once it is committed, so the archiver can stop at any moment.
+    tokio::select! {
+        biased;
+        () = service.stopping() => Ok(Exit::Ok),
+        failure = keep_serving(args, timing, global, output, &service) => Err(failure),
+    }
+}
+
+/// Returns only after a failure that waiting can't fix.
+async fn keep_serving(
+    args: &RunArgs,
+    timing: Timing,
+    global: &Global,
+    output: Output,
+    service: &Service,
+) -> Failure {
+    let store = match keys::open_store(args, global, service, output).await {
+        Ok(store) => store,
+        Err(failure) => return failure,
+    };
+    service.wait_for_credentials(global, Site::Own).await;
+    service.watch_cluster(global, Site::Own);
+    let serving = async {
         loop {
-            if let Some(failure) = serve(args, timing, &store, global, output).await {
+            if let Some(failure) = serve(args, timing, &store, global, output, service).await {
                 return failure;
             }
         }
     };
-    // A round exists only once it is committed, so the archiver can stop at any moment.
     tokio::select! {
-        biased;
-        _ = interrupt() => Ok(Exit::Ok),
-        failure = service => Err(failure),
+        failure = serving => failure,
+        never = keys::keep_checking(args, global, service, output) => match never {},
     }
 }
 
@@ -82,15 +113,23 @@ async fn serve(
     store: &Store,
     global: &Global,
     output: Output,
+    service: &Service,
 ) -> Option<Failure> {
-    let mut trouble = Trouble::new(output, "start", timing.max_backoff);
+    let mut trouble = Trouble::new(service.step(), output, "start", timing.max_backoff);
     let (archiver, mut watcher) = loop {
-        match start::start(args, timing, store, global, output).await {
+        service.wait_for_credentials(global, Site::Own).await;
+        match start::start(args, timing, store, global, output, service).await {
             Ok(started) => break started,
             Err(problem) if problem.is_transient() => trouble.back_off(problem).await,
+            Err(problem) if service.is_monitored() && problem.cause().is_refusal() => {
+                trouble.back_off(problem).await;
+            }
             Err(problem) => return Some(problem.into()),
         }
     };
+    // That withdraws the cause of the last failure to start.
+    drop(trouble);
+    service.set_ready(true);
     output.note(&format!(
         "Archiving to {} every {}, as {}.",
         archiver.archive.location(),
@@ -110,6 +149,7 @@ async fn serve(
         never = clock::keep_checking(&archiver) => match never {},
         never = placer.keep_placing() => match never {},
         never = reporter.keep_reporting() => match never {},
+        never = metrics::keep_publishing(&archiver) => match never {},
         never = scrub::keep_verifying(&archiver), if !args.no_verify => match never {},
     }
 }

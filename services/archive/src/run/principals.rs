@@ -25,7 +25,7 @@ pub struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub fn new(archiver: &'a Archiver) -> Self {
-        let trouble = archiver.trouble("archive the principals' rules");
+        let trouble = archiver.optional_trouble("archive the principals' rules");
         Self { archiver, trouble, refused_at: None }
     }
 

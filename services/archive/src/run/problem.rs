@@ -8,10 +8,14 @@ use quorate_kit::{
     exit::Failure,
     listing::unavailable,
     output::{self, Output, units},
+    service::{self, Cause, Step},
 };
 
-use super::timing;
-use crate::store_args::{failure, printable};
+use super::{keys, timing};
+use crate::{
+    args::RunArgs,
+    store_args::{failure, printable},
+};
 
 #[derive(Debug)]
 pub enum Problem {
@@ -25,6 +29,8 @@ pub enum Problem {
     Split,
     /// A full copy can't replace a sound chain without these groups.
     Missing(Vec<u32>),
+    /// The cluster has refused a call for lack of a permission, which the failure explains.
+    Unpermitted(Failure),
     /// The archiver must not continue.
     Fatal(Failure),
 }
@@ -39,27 +45,28 @@ impl Problem {
             }
             Self::Store(error) => error.is_retryable(),
             Self::Stalled(_) | Self::Split | Self::Missing(_) => true,
-            Self::Fatal(_) => false,
+            Self::Unpermitted(_) | Self::Fatal(_) => false,
         }
     }
 
     /// Whether it ends an archiver that is running. After a refused credential it goes on, so that
     /// it still reports the exposure and places holds.
-    pub fn is_fatal(&self) -> bool {
+    pub(super) fn is_fatal(&self, args: &RunArgs) -> bool {
         match self {
             // The archive has more than the cluster.
             Self::Cluster(error) => error.kind() == ErrorKind::BadPosition,
-            // systemd passes on a copy of the keys, which only a restart renews.
-            Self::Store(error) if error.is_bad_key() => {
-                std::env::var_os("CREDENTIALS_DIRECTORY").is_some()
-            }
+            Self::Store(error) if error.is_bad_key() => keys::need_a_restart(args),
             Self::Store(error) => matches!(
                 error,
                 StoreError::OtherCluster { .. }
                     | StoreError::Rewound { .. }
                     | StoreError::NewerFormat { .. }
             ),
-            Self::Stalled(_) | Self::Split | Self::Missing(_) | Self::Unreadable(..) => false,
+            Self::Stalled(_)
+            | Self::Split
+            | Self::Missing(_)
+            | Self::Unreadable(..)
+            | Self::Unpermitted(_) => false,
             Self::Fatal(_) => true,
         }
     }
@@ -72,16 +79,29 @@ impl Problem {
         }
     }
 
-    /// Problems of one class have the same cause, whatever their messages are.
+    /// What alerts call it.
+    pub fn cause(&self) -> Cause {
+        match self {
+            Self::Cluster(error) => Cause::of(error),
+            Self::Stalled(_) | Self::Split | Self::Missing(_) => Cause::ClusterUnreachable,
+            Self::Unreadable(..) | Self::Store(StoreError::Damaged(_)) => Cause::Damage,
+            Self::Unpermitted(_) => Cause::ClusterPermissions,
+            Self::Store(StoreError::NoCredentials { .. }) => Cause::CredentialFile,
+            Self::Store(StoreError::Denied { .. }) => Cause::StoreCredentials,
+            Self::Store(StoreError::Full { .. }) => Cause::StoreFull,
+            Self::Store(StoreError::Unreachable { .. } | StoreError::Failed { .. }) => {
+                Cause::StoreUnreachable
+            }
+            Self::Store(_) | Self::Fatal(_) => Cause::Other,
+        }
+    }
+
+    /// Tells apart the problems of one cause that each deserve a line in the log.
     fn class(&self) -> &'static str {
         match self {
             Self::Cluster(error) if !self.is_transient() => error.kind().name(),
-            Self::Cluster(_) | Self::Stalled(_) | Self::Split => "cluster",
             Self::Missing(_) => "missing",
-            Self::Unreadable(..) => "damage",
-            Self::Store(StoreError::Full { .. }) => "full",
-            Self::Store(StoreError::Denied { .. }) => "denied",
-            Self::Store(_) | Self::Fatal(_) => "store",
+            _ => "",
         }
     }
 }
@@ -117,7 +137,7 @@ impl From<Problem> for Failure {
                 Self::refused(format!("a node has sent nothing for {}", units::duration(time)))
                     .advise("quorate status shows which nodes answer; --timeout allows more time")
             }
-            Problem::Fatal(failure) => failure,
+            Problem::Unpermitted(failure) | Problem::Fatal(failure) => failure,
         }
     }
 }
@@ -125,6 +145,9 @@ impl From<Problem> for Failure {
 /// Writes a warning to stderr, also with `--output json`.
 pub fn warn(output: Output, text: &str) {
     let text = quorate_kit::target::qualify(&output::without_error_numbers(text));
+    if service::logs_json() {
+        return output.remark(&text);
+    }
     output.remark(&match output.is_json() {
         true => serde_json::json!({ "warning": text }).to_string(),
         false => format!("warning: {}", printable(&text)),
@@ -139,25 +162,24 @@ pub fn warn_of(output: Output, failure: Failure) {
 
 /// The failures of a step that is repeated. Each cause is reported once, until the step succeeds.
 pub struct Trouble {
+    step: Step,
     output: Output,
     /// Follows "can't".
-    step: &'static str,
+    work: &'static str,
     max_backoff: Duration,
     failures: u32,
-    reported: Vec<&'static str>,
 }
 
 impl Trouble {
-    pub fn new(output: Output, step: &'static str, max_backoff: Duration) -> Self {
-        Self { output, step, max_backoff, failures: 0, reported: Vec::new() }
+    pub fn new(step: Step, output: Output, work: &'static str, max_backoff: Duration) -> Self {
+        Self { step, output, work, max_backoff, failures: 0 }
     }
 
     pub fn failed(&mut self, problem: Problem) {
         self.failures = self.failures.saturating_add(1);
         let is_expected = self.failures == 1 && problem.is_relocation();
-        if !is_expected && !self.reported.contains(&problem.class()) {
-            self.reported.push(problem.class());
-            warn(self.output, &format!("can't {}: {}", self.step, Failure::from(problem)));
+        if !is_expected && self.step.failed_as(problem.cause(), problem.class()) {
+            warn(self.output, &format!("can't {}: {}", self.work, Failure::from(problem)));
         }
     }
 
@@ -177,10 +199,9 @@ impl Trouble {
     }
 
     pub fn succeeded(&mut self) {
-        if !self.reported.is_empty() {
-            self.output.note(&format!("The archiver can {} again.", self.step));
+        if self.step.succeeded() {
+            self.output.note(&format!("The archiver can {} again.", self.work));
         }
         self.failures = 0;
-        self.reported.clear();
     }
 }

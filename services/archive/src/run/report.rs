@@ -57,18 +57,18 @@ impl Exposure {
 
 /// What is reported.
 #[derive(Clone, Copy, Debug, Default)]
-struct Standing {
-    exposure: Duration,
-    limit: Option<Duration>,
+pub struct Standing {
+    pub exposure: Duration,
+    pub limit: Option<Duration>,
     rounds: u64,
-    gaps: u64,
-    damaged: bool,
+    pub gaps: u64,
+    pub damaged: bool,
     unverified: bool,
     partial_topics: u64,
 }
 
 impl Standing {
-    fn of(archiver: &Archiver, now: Instant) -> Self {
+    pub fn of(archiver: &Archiver, now: Instant) -> Self {
         let exposure = archiver.exposure.get();
         Self {
             exposure: exposure.at(now),
@@ -159,7 +159,7 @@ fn explained(error: Error) -> Problem {
     if error.kind() != ErrorKind::NotAllowed {
         return error.into();
     }
-    Problem::from(Failure::refused(format!(
+    Problem::Unpermitted(Failure::refused(format!(
         "{}. Archiving continues, but no alarm will show if it stops. That takes configure on \
          the archive's patterns, or with nodes before release 0.9.0, --allow 'configure:*'",
         error.message()

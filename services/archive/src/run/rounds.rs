@@ -13,6 +13,7 @@ use quorate_kit::{
     listing::unavailable,
     output::{json_text, progress::Progress, units},
     sdk,
+    service::Site,
 };
 use quorate_proto::{copy::v1::Open, groups::name_groups, v1::LogInfo};
 use serde::Serialize;
@@ -21,7 +22,7 @@ use tokio::time::MissedTickBehavior;
 use super::{
     archiver::Archiver,
     exports::Exports,
-    principals,
+    metrics, principals,
     problem::{Problem, warn},
     timing::MINUTE,
     topics,
@@ -71,6 +72,7 @@ pub async fn write_chains(archiver: &Archiver) -> Failure {
 
 /// Adds rounds to a chain until it is replaced.
 async fn write_chain(archiver: &Archiver, chain: u64) -> Result<(), Failure> {
+    archiver.service.wait_for_credentials(&archiver.global, Site::Own).await;
     let mut rounds = Rounds::new(archiver, chain)?;
     let mut trouble = archiver.trouble("store a round");
     let mut schedule = tokio::time::interval(archiver.timing.every);
@@ -81,12 +83,13 @@ async fn write_chain(archiver: &Archiver, chain: u64) -> Result<(), Failure> {
         match rounds.take().await {
             Ok(round) => {
                 trouble.succeeded();
+                archiver.service.progress();
                 if round.is_none() && !std::mem::replace(&mut has_lost, true) {
                     warn(archiver.output, "another archiver writes to this archive too");
                 }
                 schedule.tick().await;
             }
-            Err(problem) if problem.is_fatal() => return Err(problem.into()),
+            Err(problem) if problem.is_fatal(&archiver.args) => return Err(problem.into()),
             Err(Problem::Store(Error::Damaged(damage))) => {
                 if let Err(problem) = archiver.condemn(&damage).await {
                     trouble.failed(problem);
@@ -159,6 +162,7 @@ impl<'a> Rounds<'a> {
 
     async fn take_without(&mut self, left_out: &[u32]) -> Result<Option<Round>, Problem> {
         let archiver = self.archiver;
+        let began = Instant::now();
         if self.writer.is_none() {
             let writer = Writer::open(&archiver.archive, self.chain).await?;
             if !topics::unselected(&archiver.args.logs, writer.point()).is_empty() {
@@ -257,6 +261,7 @@ impl<'a> Rounds<'a> {
             complete_until_ms: if is_complete { requested.1 } else { point.header().requested_ms },
             missing_groups,
         };
+        metrics::count_round(&archiver.service, committed.as_ref(), began.elapsed());
         announce(archiver, &round, committed.as_ref(), is_first)?;
         Ok(Some(round))
     }
@@ -317,7 +322,9 @@ async fn fill(
     exports: &mut Exports,
     progress: &Progress,
 ) -> Result<(), Problem> {
-    let (mut records, mut noted) = (0, Instant::now());
+    let began = Instant::now();
+    let mut noted = began;
+    let mut records = 0;
     let mut cut = exports.cut(false);
     while let Some((group, response)) = cut.next().await.transpose()? {
         if archiver.is_outgrown(&response.changes) {
@@ -331,6 +338,10 @@ async fn fill(
         records += batches.map(|batch| u64::from(batch.count)).sum::<u64>();
         draft.add(group, response).await?;
         progress.at(draft.raw_bytes(), records);
+        // Only a long round counts before it is committed, so a commit that keeps failing doesn't.
+        if began.elapsed() >= NOTE_EVERY {
+            archiver.service.progress();
+        }
         if noted.elapsed() >= NOTE_EVERY {
             noted = Instant::now();
             let bytes = units::bytes(draft.raw_bytes());

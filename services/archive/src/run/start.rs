@@ -8,7 +8,7 @@ use std::{
 
 use quorate_archive::{Archive, Chain, Error, Point, Store};
 use quorate_client::{Client, ErrorKind};
-use quorate_kit::{options::Global, output::Output, sdk};
+use quorate_kit::{options::Global, output::Output, sdk, service::Service};
 use quorate_proto::{copy::v1::Open, patterns::topics_in};
 use tokio::sync::{Notify, watch};
 
@@ -43,6 +43,7 @@ pub async fn start(
     store: &Store,
     global: &Global,
     output: Output,
+    service: &Service,
 ) -> Result<(Archiver, Watcher), Problem> {
     let existing = match Archive::open(store.clone()).await {
         Ok(archive) => Some(archive),
@@ -115,6 +116,7 @@ pub async fn start(
         timing,
         global: global.clone(),
         output,
+        service: service.clone(),
         store: store.clone(),
         name: archive.manifest().name(),
         archive,

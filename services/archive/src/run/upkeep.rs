@@ -30,7 +30,7 @@ pub async fn keep_up(archiver: &Archiver) -> Failure {
                     () = archiver.damage_found.notified() => {}
                 }
             }
-            Err(problem) if problem.is_fatal() => return problem.into(),
+            Err(problem) if problem.is_fatal(&archiver.args) => return problem.into(),
             Err(problem) => trouble.back_off(problem).await,
         }
     }

@@ -16,9 +16,10 @@ use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use serde::Serialize;
+use tracing::Level;
 
 pub use self::table::{Align, Cell, Style, Table};
-use crate::{detail, exit::Failure, target};
+use crate::{detail, exit::Failure, service::logging, target};
 
 /// The format of the answer on stdout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -135,13 +136,13 @@ impl Output {
     /// Writes a note for people to stderr; not with `--output json`.
     pub fn note(self, text: &str) {
         if !self.is_json() {
-            self.remark(text);
+            log(Level::INFO, &target::qualify(text));
         }
     }
 
     /// Writes something that the user asked for to stderr, because stdout has the records.
     pub fn remark(self, text: &str) {
-        note(&target::qualify(text));
+        log(Level::WARN, &target::qualify(text));
     }
 
     /// Writes the error of a failed command to stderr.
@@ -158,12 +159,24 @@ impl Output {
             note(&json_text(&detail::document(failure), false));
             return;
         }
+        let advice =
+            failure.advice.as_ref().map(|advice| format!("; {advice}")).unwrap_or_default();
+        if logging::takes(Level::ERROR, &(without_error_numbers(&failure.what) + &advice)) {
+            return;
+        }
         let (red, bold, plain) =
             if self.color_stderr { ("\x1b[1;31m", "\x1b[1m", "\x1b[0m") } else { ("", "", "") };
         note(&format!("{red}error{plain}: {}", one_line(&without_error_numbers(&failure.what))));
         if let Some(advice) = &failure.advice {
             note(&format!("{bold} hint{plain}: {}", one_line(advice)));
         }
+    }
+}
+
+/// Writes a line to stderr, unless the log of a service reformats it or leaves it out.
+fn log(level: Level, line: &str) {
+    if !logging::takes(level, line) {
+        note(line);
     }
 }
 

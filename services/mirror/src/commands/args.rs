@@ -141,8 +141,9 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  \
-    quorate mirror run dr --from eu.toml\n\n\
+#[command(after_help = "Examples:\n  \
+    quorate mirror run dr --from eu.toml\n  \
+    quorate mirror run dr --from eu.toml --metrics 127.0.0.1:7382\n\n\
     Runs at either site, and copies from the current source. It waits for a site that is down, and \
     stops on SIGTERM. A second runner waits as a standby. With --output json, it writes one line \
     to stdout for each change of its state.")]
@@ -152,6 +153,8 @@ pub(super) struct RunArgs {
     /// This runner's name in quorate mirror status [default: HOST:PID]
     #[arg(long, value_name = "TEXT", value_parser = parse_runner_name)]
     pub runner_name: Option<String>,
+    #[command(flatten)]
+    pub service: quorate_kit::service::ServiceArgs,
 }
 
 #[derive(Clone, Debug, Args)]

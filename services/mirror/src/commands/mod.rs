@@ -10,6 +10,7 @@ mod follow;
 mod inventory;
 mod lost;
 mod manage;
+mod metrics;
 mod serve;
 mod sites;
 mod status;
@@ -24,7 +25,7 @@ use quorate_kit::{
 };
 
 use self::args::Command;
-pub use self::args::MirrorArgs;
+pub use self::{args::MirrorArgs, metrics::METRICS};
 
 /// Runs `quorate mirror`.
 /// The future is boxed so that its code is compiled in this crate, not in the caller's.

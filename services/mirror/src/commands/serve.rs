@@ -1,22 +1,39 @@
 //! `quorate mirror run`, the service.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use quorate_kit::{
-    exit::{Failure, interrupt},
+    exit::Failure,
     options::Global,
     output::{Output, json_text, records::escaped, units},
-    sdk, target,
+    sdk,
+    service::{Runtime, Service, ServiceKind, Site},
+    target,
 };
 use serde_json::json;
 
-use super::{args::RunArgs, failover::loss_document, sites::Sites};
+use super::{args::RunArgs, failover::loss_document, metrics::Meter, sites::Sites};
 use crate::Event;
 
+/// The pause after a site has refused the runner at its start.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+const UNPOISONED: &str = "the meter doesn't panic";
+
 pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    // The runner reports each problem once, so its clients don't explain their waits.
-    let client = |global: &Global| sdk::listening_client(global, |_| {});
-    let sites = Sites::with_clients(&args.link.name, &args.link.from, global, client).await?;
+    let runtime = Runtime::start(&args.service, Duration::ZERO, output).await?;
+    let service = runtime.service(ServiceKind::Mirror);
+    let sites = tokio::select! {
+        sites = connect(args, global, &service) => sites?,
+        () = service.stopping() => return Ok(()),
+    };
+    let meter = Arc::new(Mutex::new(Meter::new(&service, &args.link.name, sites.other.clone())));
     let was_behind = AtomicBool::new(false);
     let mirror = sites.mirror.clone().on_event(move |event| {
         // The backlog is reported every second. `quorate mirror status` shows the current one.
@@ -28,13 +45,43 @@ pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<(), 
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host_and_pid = format!("{}:{}", host.trim(), std::process::id());
     let name = args.runner_name.as_ref().unwrap_or(&host_and_pid);
-    let stop = async { drop(interrupt().await) };
-    mirror.run(name, stop).await.map_err(|error| sites.failure(error))
+    let observer = meter.clone();
+    let mirror = mirror.on_observation(move |seen| observer.lock().expect(UNPOISONED).note(seen));
+    loop {
+        let Err(error) = mirror.run(name, service.stopping()).await else { return Ok(()) };
+        let cause = meter.lock().expect(UNPOISONED).cause(&error);
+        if !service.is_monitored() || !cause.is_refusal() {
+            return Err(sites.failure(error));
+        }
+        if meter.lock().expect(UNPOISONED).check_has_news() {
+            log(&Event::Problem(sites.failure(error).what), output);
+        }
+        tokio::select! {
+            () = tokio::time::sleep(RETRY_AFTER) => {}
+            () = service.stopping() => return Ok(()),
+        }
+    }
+}
+
+async fn connect(args: &RunArgs, global: &Global, service: &Service) -> Result<Sites, Failure> {
+    let other = Sites::other_options(&args.link.from, global).await?;
+    tokio::join!(
+        service.wait_for_credentials(global, Site::Own),
+        service.wait_for_credentials(&other, Site::Other),
+    );
+    service.watch_cluster(global, Site::Own);
+    service.watch_cluster(&other, Site::Other);
+    // The runner reports each problem once, so its clients don't explain their waits.
+    let client = |global: &Global| sdk::listening_client(global, |_| {});
+    Sites::with_clients(&args.link.name, &args.link.from, global, &other, client)
 }
 
 fn log(event: &Event, output: Output) {
     if !output.is_json() {
-        return output.note(&escaped(event.to_string().as_bytes()));
+        let line = escaped(event.to_string().as_bytes());
+        let is_warning =
+            matches!(event, Event::Problem(_) | Event::Partial { .. } | Event::Lost(_));
+        return if is_warning { output.remark(&line) } else { output.note(&line) };
     }
     let (kind, mut line) = match event {
         Event::Standby { runner } => ("standby", json!({ "runner": runner })),

@@ -23,7 +23,7 @@ const PROFILE: &str = "the other site's profile needs endpoints = [\"HOST:PORT\"
 /// A link, seen from this site.
 pub struct Sites {
     pub mirror: Mirror,
-    other: Client,
+    pub other: Client,
     /// The path of the other site's profile, as a word for a shell.
     pub profile: String,
     /// For printed commands that must run at the other site.
@@ -34,20 +34,26 @@ impl Sites {
     /// For a command that ends: it reports its steps, and explains long waits.
     pub async fn open(name: &str, from: &Path, global: &Global) -> Result<Self, Failure> {
         let output = Output::new(global.output, global.color);
-        let mut sites = Self::with_clients(name, from, global, sdk::client).await?;
+        let other = Self::other_options(from, global).await?;
+        let mut sites = Self::with_clients(name, from, global, &other, sdk::client)?;
         let note = move |event: crate::Event| output.note(&escaped(event.to_string().as_bytes()));
         sites.mirror = sites.mirror.on_event(note);
         Ok(sites)
     }
 
-    pub async fn with_clients(
+    /// The options of the site whose profile is `from`.
+    pub async fn other_options(from: &Path, global: &Global) -> Result<Global, Failure> {
+        profile::other_site(from, global).await.map_err(of_the_profile)
+    }
+
+    pub fn with_clients(
         name: &str,
         from: &Path,
         global: &Global,
+        other: &Global,
         client: fn(&Global) -> Result<Client, Failure>,
     ) -> Result<Self, Failure> {
-        let other = profile::other_site(from, global).await.and_then(|other| client(&other));
-        let other = other.map_err(|failure| failure.at("--from").advise(PROFILE))?;
+        let other = client(other).map_err(of_the_profile)?;
         let mirror = Mirror::new(name, client(global)?, other.clone());
         Ok(Self {
             mirror,
@@ -99,6 +105,10 @@ impl Sites {
             error => error.into(),
         }
     }
+}
+
+fn of_the_profile(failure: Failure) -> Failure {
+    failure.at("--from").advise(PROFILE)
 }
 
 impl From<Error> for Failure {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BACKOFF, Copied, Growth, LaneProgress, Run, Writer, back_off, omissions::Omissions};
 use crate::{
-    Error, Event, Result,
+    Error, Event, Observation, Result,
     packer::{Packer, Request},
 };
 
@@ -60,6 +60,7 @@ impl Run<'_> {
             if error.is_outdated() || has_diverged && self.past.follows_forks {
                 return Err(error);
             }
+            self.mirror.observe(Observation::GroupFailed { group, error: &error });
             lane.update(|lane| {
                 let since = lane.problem.take().map_or_else(Instant::now, |(since, _)| since);
                 lane.problem = Some((since, error.to_string()));
@@ -195,12 +196,15 @@ impl Lane<'_> {
         let batches = response.changes.iter().flat_map(|change| &change.batches);
         let refills = response.changes.iter().flat_map(|change| &change.refill);
         let batches = batches.chain(refills.flat_map(|refill| &refill.earlier));
-        let records: u64 = batches.map(|batch| u64::from(batch.count)).sum();
+        let records: u64 = batches.clone().map(|batch| u64::from(batch.count)).sum();
+        let bytes: u64 = batches.map(|batch| prost::Message::encoded_len(batch) as u64).sum();
+        let sent = Observation::Copied { group: self.group, records, bytes };
         let mut requests = self.packer.add(response.changes);
         let missing = &self.run.target.missing_groups;
         let Some(end) = response.end else {
             self.omitted.filter(missing, &mut [&mut requests]);
             self.writer.send(requests, 0).await?;
+            self.run.mirror.observe(sent);
             self.update(|lane| {
                 let left = lane.behind_records.map(|behind| behind.saturating_sub(records));
                 // A long cut may have more than was counted.
@@ -222,6 +226,7 @@ impl Lane<'_> {
             self.writer.send(with_cursors, end.epoch_floor).await?;
         }
         let indexes = self.writer.flush().await?;
+        self.run.mirror.observe(sent);
         let requested = requested.pop_front().expect("only requested cuts are read");
         let copied = Some(Copied {
             requested,

@@ -39,7 +39,7 @@ use tokio::{
 pub(crate) use self::writer::Writer;
 use self::{growth::Growth, past::Past};
 use crate::{
-    Error, Event, Mirror, Result,
+    Error, Event, Mirror, Observation, Result,
     packer::known_log,
     site::{Site, is_copy, is_sealed},
 };
@@ -292,6 +292,8 @@ impl<'a> Run<'a> {
             let (event, behind) = {
                 let progress = self.progress.borrow();
                 let behind = progress.behind_records();
+                let age = progress.copied_until().map(|until| until.elapsed());
+                self.mirror.observe(Observation::Lag { records: behind, age });
                 let event = match self.problem(&progress) {
                     Some(problem) => Some(Event::Problem(problem)),
                     None => progress

@@ -1,0 +1,128 @@
+//! The log of a service, on stderr.
+//!
+//! It has two kinds of lines. A service's own notes and warnings go through
+//! [`Output`](crate::output::Output), and keep their plain form unless `--log-format json` is given.
+//! The events of the SDK and of other libraries come from `tracing`, with a time and a level.
+
+use std::{collections::HashMap, fmt::Debug, io, sync::OnceLock, time::Instant};
+
+use parking_lot::Mutex;
+use tracing::{
+    Event, Level, Subscriber,
+    callsite::Identifier,
+    field::{Field, Visit},
+};
+use tracing_subscriber::{
+    Layer,
+    filter::{LevelFilter, Targets},
+    fmt,
+    layer::{Context, SubscriberExt as _},
+    util::SubscriberInitExt as _,
+};
+
+use super::{
+    LogFormat, ServiceArgs,
+    repeats::{REMIND_EVERY, Repeats, Verdict},
+};
+use crate::{exit::Failure, output::Output};
+
+/// The target of a service's own lines. The names of all our crates begin with it.
+const OWN: &str = "quorate";
+
+/// The format of the service's own lines. Commands that aren't services leave it unset.
+static OWN_FORMAT: OnceLock<LogFormat> = OnceLock::new();
+
+/// Installs the subscriber of this process.
+pub(super) fn start(args: &ServiceArgs, output: Output) -> Result<(), Failure> {
+    let filter = filter(args.log_level.as_deref().unwrap_or("info")).map_err(Failure::usage)?;
+    // Programs that ask for JSON may parse each line of stderr.
+    let is_json = args.log_format.map_or(output.is_json(), |format| format == LogFormat::Json);
+    // A failed write to stderr would be reported on stderr, and that panics.
+    let lines = fmt::layer().with_writer(io::stderr).log_internal_errors(false);
+    let lines = match is_json {
+        true => lines.json().flatten_event(true).with_span_list(false).boxed(),
+        false => lines.with_ansi(output.color_stderr).boxed(),
+    };
+    let subscriber =
+        tracing_subscriber::registry().with(lines).with(WithoutRepeats::default()).with(filter);
+    subscriber.try_init().map_err(|why| Failure::refused(format!("can't start logging: {why}")))?;
+    OWN_FORMAT.get_or_init(|| args.log_format.unwrap_or(LogFormat::Text));
+    Ok(())
+}
+
+/// Whether the service's own lines become JSON objects, which name their level themselves.
+#[must_use]
+pub fn logs_json() -> bool {
+    OWN_FORMAT.get() == Some(&LogFormat::Json)
+}
+
+/// Offers one of the service's own lines to the log. Returns `false` if the caller has to print it
+/// as it is.
+pub(crate) fn takes(level: Level, line: &str) -> bool {
+    match (OWN_FORMAT.get(), level) {
+        (None, _) | (Some(LogFormat::Text), Level::ERROR) => return false,
+        (Some(LogFormat::Text), Level::WARN) => return !tracing::enabled!(target: OWN, Level::WARN),
+        (Some(LogFormat::Text), _) => return !tracing::enabled!(target: OWN, Level::INFO),
+        (Some(LogFormat::Json), Level::ERROR) => tracing::error!(target: OWN, "{line}"),
+        (Some(LogFormat::Json), Level::WARN) => tracing::warn!(target: OWN, "{line}"),
+        (Some(LogFormat::Json), _) => tracing::info!(target: OWN, "{line}"),
+    }
+    true
+}
+
+/// The parser of `--log-level`.
+pub(super) fn parse_level(text: &str) -> Result<String, String> {
+    filter(text).map(|_| text.to_owned())
+}
+
+/// Other libraries log only warnings unless they are named: at lower levels, they write several
+/// lines for each request, and may quote its headers.
+pub(super) fn filter(text: &str) -> Result<Targets, String> {
+    let level = |word: &str| match word.trim().parse::<LevelFilter>() {
+        Ok(level) if !word.trim().is_empty() => Ok(level),
+        _ => Err(format!(
+            "{word:?} is not a level; use off, error, warn, info, debug, trace, or MODULE=LEVEL"
+        )),
+    };
+    let mut general = None;
+    let mut modules = Vec::new();
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        match part.split_once('=') {
+            Some((module, word)) => modules.push((module.trim().to_owned(), level(word)?)),
+            None => general = Some(level(part)?),
+        }
+    }
+    let general =
+        general.ok_or("it has no level for all other modules; begin with one, such as info")?;
+    let targets = Targets::new().with_default(general.min(LevelFilter::WARN));
+    Ok(targets.with_target(OWN, general).with_targets(modules))
+}
+
+/// Leaves out repeated events, separately for each place in the code. It passes the service's own
+/// lines, which have been through this already, and events of the levels `debug` and `trace`.
+#[derive(Default)]
+struct WithoutRepeats(Mutex<HashMap<Identifier, Repeats>>);
+
+impl<S: Subscriber> Layer<S> for WithoutRepeats {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let metadata = event.metadata();
+        if metadata.target() == OWN || *metadata.level() > Level::INFO {
+            return true;
+        }
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        let mut places = self.0.lock();
+        let place = places.entry(metadata.callsite()).or_insert_with(|| Repeats::new(REMIND_EVERY));
+        place.admit(fields.0, Instant::now()) != Verdict::LeaveOut
+    }
+}
+
+/// The values of an event.
+#[derive(Default)]
+struct Fields(Vec<String>);
+
+impl Visit for Fields {
+    fn record_debug(&mut self, _: &Field, value: &dyn Debug) {
+        self.0.push(format!("{value:?}"));
+    }
+}

@@ -1,0 +1,42 @@
+//! The runtime of the services: the HTTP gateway, the Kafka gateway, the archiver and the mirror.
+//!
+//! A process has one [`Runtime`], which owns the log, the signals and the port for metrics and
+//! probes. Each service in the process gets a [`Service`] from it.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `args` | the options that all services have |
+//! | `runtime`, `stop` | what a process has once; signals and the graceful stop |
+//! | `handle` | what one service uses: readiness, metrics, lines for the operator, connections |
+//! | `step`, `cause` | work that is repeated, and why it fails |
+//! | `credentials` | the periodic check of the credentials and of the cluster |
+//! | `logging`, `repeats` | the `tracing` subscriber; leaving out repeated lines |
+//! | `table`, `metrics` | how metrics are declared; their values and the text of a scrape |
+//! | `endpoint` | `/metrics`, `/livez` and `/readyz` |
+
+mod args;
+mod cause;
+mod credentials;
+mod endpoint;
+mod handle;
+pub(crate) mod logging;
+mod metrics;
+mod repeats;
+mod runtime;
+mod step;
+mod stop;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    args::{LogFormat, ServiceArgs},
+    cause::{Cause, Site},
+    endpoint::Probe,
+    handle::{Service, ServiceKind},
+    logging::logs_json,
+    metrics::{Metrics, Series},
+    runtime::Runtime,
+    step::Step,
+    table::{METRICS, Metric, MetricKind},
+};
