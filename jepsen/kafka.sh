@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The fault suite with franz-go as its client: a run for each group protocol and one with transactions, which must be
-# valid, and one with a careless client, which must not.
-# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the first two runs.
+# The fault suite with Kafka's clients. franz-go has a run for each group protocol and one with transactions, and Java and
+# librdkafka each have one with KIP-848. These must be valid, and a run with a careless client must not.
+# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the runs of groups.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
@@ -18,7 +18,18 @@ store=$(mktemp -d -p "$BIN_DIR")  # on a real disk
 run() { "$BIN_DIR/jepsen" test --backend process --store "$store" "${@:2}" >"$store/$1.txt" 2>&1; }
 failed() { cat "$store/$1.txt"; die "$2: see above, and $store"; }
 
-for sdk in kafka kafka-kip848; do
+sdks=(kafka kafka-kip848)
+for library in java librdkafka; do
+  code=0
+  "$ROOT/services/kafka/clients/check.sh" --members "$library" >/dev/null || code=$?
+  case $code in
+    0) sdks+=("kafka-$library") ;;
+    3) skipped "kafka-$library" "this machine can't install it" ;;
+    *) exit "$code" ;;
+  esac
+done
+
+for sdk in "${sdks[@]}"; do
   run "$sdk" --sdk "$sdk" --nemesis kill,pause,partition,reply-loss --time-limit 60 --nemesis-interval 7 "$@" ||
     failed "$sdk" "--sdk $sdk under faults"
   good "$sdk: $(grep '^the Kafka clients had' "$store/$sdk.txt")"

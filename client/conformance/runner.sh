@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Prints the command that starts the runner of an SDK, as a line for a shell:
-#   runner.sh rust|python|go|typescript|careless|kafka|kafka-kip848|careless-kafka FOLDER
+#   runner.sh rust|python|go|typescript|careless|kafka|kafka-kip848|kafka-java|kafka-librdkafka|careless-kafka FOLDER
 # Quick builds go into the folder. If anything else is missing, it reports that and exits with 3.
 set -euo pipefail
 : "${QUORATE_BIN_DIR:?must name the folder in which cargo builds}"
 QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd)
 cd "$(dirname "${BASH_SOURCE[0]}")"
 PATH=$PATH:/usr/local/go/bin  # where Go is, unless it is somewhere better
-sdk=${1:?rust, python, go, typescript, careless, kafka, kafka-kip848 or careless-kafka} folder=${2:?a folder}
+sdk=${1:?the name of an SDK} folder=${2:?a folder}
 
 missing() { echo "$1" >&2; exit 3; }
 
@@ -44,6 +44,13 @@ case $sdk in
     go -C kafka build -o "$folder/kafka" .
     command=("$folder/kafka")
     [[ $sdk != careless-kafka ]] || command+=(careless)
+    ;;
+  kafka-java | kafka-librdkafka)
+    command -v go >/dev/null || missing 'there is no go'
+    go -C kafka build -o "$folder/kafka" .
+    members=$(../../services/kafka/clients/check.sh --members "${sdk#kafka-}")
+    mapfile -t words <<<"$members"
+    command=("$folder/kafka" members "${words[@]}")
     ;;
   typescript)
     command -v node >/dev/null || missing 'there is no node'

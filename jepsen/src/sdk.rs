@@ -57,6 +57,10 @@ pub enum Sdk {
     Kafka,
     /// The same with a consumer group of KIP-848 (group.protocol=consumer).
     KafkaKip848,
+    /// As kafka-kip848, but the group's members use Kafka's Java client.
+    KafkaJava,
+    /// As kafka-kip848, but the group's members use librdkafka, through confluent-kafka for Python.
+    KafkaLibrdkafka,
     /// As kafka, but without idempotence, and with wrong commits, so the run is invalid.
     CarelessKafka,
 }
@@ -65,7 +69,13 @@ impl Sdk {
     /// Whether it speaks Kafka's protocol.
     #[must_use]
     pub fn is_kafka(self) -> bool {
-        matches!(self, Self::Kafka | Self::KafkaKip848 | Self::CarelessKafka)
+        matches!(self, Self::Kafka | Self::CarelessKafka) || self.uses_kip_848()
+    }
+
+    /// Whether its consumer group has `group.protocol=consumer`.
+    #[must_use]
+    pub fn uses_kip_848(self) -> bool {
+        matches!(self, Self::KafkaKip848 | Self::KafkaJava | Self::KafkaLibrdkafka)
     }
 
     /// What its clients need of the run.

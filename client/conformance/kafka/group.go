@@ -4,7 +4,7 @@ import (
 	"context"
 	"log"
 	"math/rand/v2"
-	"strconv"
+	"os"
 	"sync"
 	"time"
 
@@ -22,11 +22,25 @@ type polled struct {
 	Records   []string `json:"records"`
 }
 
-// A consumer group. Its members share a process, so that their commits and assignments are timed by one clock.
+// The client of one member.
+type consumer interface {
+	poll(life context.Context) []*kgo.Record
+	// Commits the offset after each of these records.
+	commit(last []*kgo.Record) error
+	// The member keeps its partitions from a poll until this call.
+	allowRebalance()
+	leave()
+}
+
+// Is told of new partitions before their records, with a time before the client asked for their committed offsets.
+type assignmentListener func(partitions []int32, at time.Time)
+
+// A consumer group. One process drives its members, so that their commits and assignments are timed by one clock.
 type group struct {
 	name     string
 	topic    string
 	protocol string
+	join     func(g *group, id int, onAssigned assignmentListener) consumer
 	sync.Mutex
 	members int
 	commits map[int32]commits
@@ -46,6 +60,10 @@ type held struct {
 // The command's offsets are those that the group has committed before, by partition.
 func startGroup(c command) *group {
 	g := &group{name: c.Group, topic: c.Log, protocol: c.Protocol, commits: map[int32]commits{}, polled: []polled{}, unreported: map[int32]int64{}}
+	g.join = joinWithFranz
+	if len(os.Args) > 2 && os.Args[1] == "members" {
+		g.join = startLibrary(os.Args[2:]).join
+	}
 	for partition, offset := range c.Offsets {
 		g.commits[int32(partition)] = commits{{offset: offset, acknowledged: time.Now()}}
 	}
@@ -90,26 +108,21 @@ func (g *group) member(life context.Context) {
 	id := g.members
 	g.Unlock()
 	partitions := map[int32]*held{}
-	client := connect(append(memberOptions(g.name, g.topic, g.protocol), kgo.DisableAutoCommit(),
-		// The callback runs between polls, and before the client asks for the committed offsets.
-		kgo.BlockRebalanceOnPoll(),
-		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, assigned map[string][]int32) {
-			g.Lock()
-			defer g.Unlock()
-			for _, partition := range assigned[g.topic] {
-				partitions[partition] = &held{assigned: time.Now()}
-			}
-		}))...)
-	defer client.CloseAllowingRebalance()
+	client := g.join(g, id, func(assigned []int32, at time.Time) {
+		g.Lock()
+		defer g.Unlock()
+		for _, partition := range assigned {
+			partitions[partition] = &held{assigned: at}
+		}
+	})
+	defer client.leave()
 	for life.Err() == nil {
-		fetches := client.PollFetches(life)
-		checkFetches(strconv.Itoa(id), fetches)
-		last := g.receive(id, partitions, fetches.Records())
+		last := g.receive(id, partitions, client.poll(life))
 		// Sometimes it doesn't commit, so that its successor has to repeat records.
 		if len(last) > 0 && rand.N(4) > 0 {
 			g.commit(client, id, last)
 		}
-		client.AllowRebalance()
+		client.allowRebalance()
 		time.Sleep(rand.N(50 * time.Millisecond))
 	}
 }
@@ -135,7 +148,7 @@ func (g *group) receive(member int, partitions map[int32]*held, records []*kgo.R
 	return last
 }
 
-func (g *group) commit(client *kgo.Client, member int, last map[int32]*kgo.Record) {
+func (g *group) commit(client consumer, member int, last map[int32]*kgo.Record) {
 	var records []*kgo.Record
 	var sent []*commit
 	g.Lock()
@@ -148,9 +161,7 @@ func (g *group) commit(client *kgo.Client, member int, last map[int32]*kgo.Recor
 		records = append(records, record)
 	}
 	g.Unlock()
-	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	if err := client.CommitRecords(limited, records...); err != nil {
+	if err := client.commit(records); err != nil {
 		log.Printf("member %d: commit: %v", member, err)
 		return
 	}

@@ -3,7 +3,7 @@
 //
 // With the argument `careless`, it is wrong on purpose: it produces without idempotence, and commits other offsets than it claims.
 // With `application`, it chooses partitions by key. With `brokers`, it only asks one gateway for all
-// topics, and prints the brokers that it names.
+// topics, and prints the brokers that it names. With `members COMMAND...`, that program runs the group's members.
 package main
 
 import (

@@ -4,12 +4,45 @@ import (
 	"context"
 	"errors"
 	"log"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// A member that uses franz-go.
+type franzConsumer struct {
+	client *kgo.Client
+	id     int
+}
+
+func joinWithFranz(g *group, id int, onAssigned assignmentListener) consumer {
+	client := connect(append(memberOptions(g.name, g.topic, g.protocol), kgo.DisableAutoCommit(),
+		// The callback runs between polls, and before the client asks for the committed offsets.
+		kgo.BlockRebalanceOnPoll(),
+		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, assigned map[string][]int32) {
+			onAssigned(assigned[g.topic], time.Now())
+		}))...)
+	return franzConsumer{client: client, id: id}
+}
+
+func (c franzConsumer) poll(life context.Context) []*kgo.Record {
+	fetches := c.client.PollFetches(life)
+	checkFetches(strconv.Itoa(c.id), fetches)
+	return fetches.Records()
+}
+
+func (c franzConsumer) commit(last []*kgo.Record) error {
+	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	return c.client.CommitRecords(limited, last...)
+}
+
+func (c franzConsumer) allowRebalance() { c.client.AllowRebalance() }
+
+func (c franzConsumer) leave() { c.client.CloseAllowingRebalance() }
 
 // The options of a group's member. The protocol is a value of Kafka's setting `group.protocol`; empty means classic.
 func memberOptions(group, topic, protocol string) []kgo.Opt {

@@ -50,7 +50,7 @@ impl Protocol {
     }
 
     pub(super) fn of(sdk: Sdk) -> Self {
-        if sdk == Sdk::KafkaKip848 { Self::Consumer } else { Self::Classic }
+        if sdk.uses_kip_848() { Self::Consumer } else { Self::Classic }
     }
 }
 

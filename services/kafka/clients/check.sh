@@ -18,6 +18,7 @@ Usage: services/kafka/clients/check.sh [--against quorate|apache] [CLIENT...]
        services/kafka/clients/check.sh [--against quorate|apache] --own-suites [SUITE...]
        services/kafka/clients/check.sh --lint
        services/kafka/clients/check.sh --decode FILE   (from packing/tests/mutations.rs)
+       services/kafka/clients/check.sh --members java|librdkafka   (from the fault suite)
 
 Without arguments, all clients run against both servers. They are installed into target/peers/kafka-clients.
 
@@ -81,10 +82,13 @@ with_kafka_python_tests() {
 build_java() {
   once "$1" pom.xml with_maven
   [[ -n ${2:-} && ! $TOOLS/classes/$2.class -nt $HERE/java/$2.java ]] || return 0
-  javac -Xlint:all,-path,-classfile -Werror -proc:none -cp "$TOOLS/$1/*" -d "$TOOLS/classes" "$HERE/java/$2.java"
+  javac -Xlint:all,-path,-classfile -Werror -proc:none -cp "$TOOLS/$1/*:$TOOLS/classes" -d "$TOOLS/classes" \
+    "$HERE/java/$2.java"
 }
 
 has_java() { apt_install javac:default-jdk-headless mvn:maven; }
+
+has_pip() { python3 -m pip --version >/dev/null 2>&1 || apt_install pip3:python3-pip; }
 
 has_postgres() {
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || apt_install initdb:postgresql || return 1
@@ -108,8 +112,7 @@ find_lacking() {
   case $1 in
     kcat) ;;
     franz-go* | sarama* | kafka-go-suite) command -v go >/dev/null || lacking=Go ;;
-    confluent-kafka | kafka-python* | aiokafka)
-      python3 -m pip --version >/dev/null 2>&1 || apt_install pip3:python3-pip || lacking=pip ;;
+    confluent-kafka | kafka-python* | aiokafka) has_pip || lacking=pip ;;
     kafkajs) command -v npm >/dev/null || lacking=npm ;;
     whole-topic) { has_java && command -v go >/dev/null; } || lacking='a JDK, Maven and Go' ;;
     *connect) { has_java && has_postgres; } || lacking='a JDK, Maven and PostgreSQL' ;;
@@ -148,11 +151,32 @@ decode() {
   java -cp "$TOOLS/kafka/*:$TOOLS/classes" Decode "$1"
 }
 
+# members LIBRARY: installs the program that runs a group's members in the fault suite, and prints its command, a word
+# on each line. It exits with 3 if this machine can't install the library.
+members() {
+  case $1 in
+    java)
+      has_java >&2 || { echo 'it needs a JDK and Maven' >&2; exit 3; }
+      build_java kafka Adapter >&2
+      build_java kafka Members >&2
+      printf '%s\n' java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true \
+        "-Dlog4j2.configurationFile=$ROOT/bench/kafka/log4j2.properties" -cp "$TOOLS/classes:$TOOLS/kafka/*" Members
+      ;;
+    librdkafka)
+      has_pip >&2 || { echo 'it needs pip' >&2; exit 3; }
+      install confluent-kafka >&2
+      printf '%s\n' env "PYTHONPATH=$TOOLS/python" python3 -B "$HERE/python/members.py"
+      ;;
+    *) usage >&2; exit 2 ;;
+  esac
+}
+
 servers=(apache quorate)
 case ${1:-} in
   -h | --help) usage; exit ;;
   --lint) lint; exit ;;
   --decode) decode "${2:?a file}"; exit ;;
+  --members) members "${2:?java or librdkafka}"; exit ;;
   --against) servers=("${2:?quorate or apache}"); shift 2 ;;
 esac
 runner=(python3 -u "$HERE/run.py")

@@ -36,7 +36,8 @@ public class Adapter {
         }
     }
 
-    static Object perform(JsonNode request) throws Exception {
+    /** The settings with which any client reaches the request's server. */
+    static Map<String, Object> connection(JsonNode request) {
         var settings = new HashMap<String, Object>();
         settings.put("bootstrap.servers", request.get("address").asText());
         var login = request.get("login");
@@ -48,6 +49,11 @@ public class Adapter {
             settings.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required"
                     + " username=" + login.get("user") + " password=" + login.get("password") + ";");
         }
+        return settings;
+    }
+
+    static Object perform(JsonNode request) throws Exception {
+        var settings = connection(request);
         var topic = request.get("topic").asText();
         return switch (request.get("do").asText()) {
             case "produce" -> produce(settings, topic, request);

@@ -115,4 +115,5 @@ def perform(request: Json) -> object:
     return {"produce": produce, "consume": consume, "transact": transact}.get(request["do"], administer)(request)
 
 
-serve(perform, lambda error: error.args[0].code() if isinstance(error, KafkaException) else None)
+if __name__ == "__main__":
+    serve(perform, lambda error: error.args[0].code() if isinstance(error, KafkaException) else None)
