@@ -3,6 +3,7 @@
 pub mod client;
 pub mod consumers;
 mod rules;
+mod topic_ids;
 
 use kafka_protocol::{
     ResponseError::*,

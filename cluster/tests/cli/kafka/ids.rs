@@ -20,10 +20,10 @@ use super::{
 use crate::{cluster::Cluster, sites::Site};
 
 /// It has the form of the gateway's ids, so it is searched for.
-const NOBODYS: Uuid = Uuid::from_u128(0x0123_4567_89ab_8def_8123_4567_89ab_cdef);
+pub(super) const NOBODYS: Uuid = Uuid::from_u128(0x0123_4567_89ab_8def_8123_4567_89ab_cdef);
 
 #[track_caller]
-fn id_of(connection: &mut Connection, name: &str) -> Uuid {
+pub(super) fn id_of(connection: &mut Connection, name: &str) -> Uuid {
     let topic = connection.call(13, &lookup(name, false)).topics.remove(0);
     assert_eq!(answer(topic.error_code), Ok(()));
     assert!(!topic.topic_id.is_nil());

@@ -11,7 +11,7 @@ from typing import Any
 
 from .processes import TIMEOUT_S, Failure, until
 from .servers import Quorate
-from .tap import CODECS, CONSUMER_GROUP_HEARTBEAT, JOIN_GROUP
+from .tap import CODECS, CONSUMER_GROUP_HEARTBEAT, JOIN_GROUP, OFFSET_COMMIT, OFFSET_FETCH
 from .trial import HERE, TOOLS, Trial, java
 
 ADAPTERS: dict[str, list[str | Path]] = {
@@ -146,10 +146,14 @@ def change_protocol(trial: Trial, library: Adapter) -> None:
     for protocol, request in ("consumer", CONSUMER_GROUP_HEARTBEAT), ("classic", JOIN_GROUP):
         library.call("produce", partition=1, records=[record("protocol", protocol)])
         trial.server.traffic.requests.clear()
+        trial.server.traffic.versions.clear()
         consumed = library.call("consume", count=1, protocol=protocol)
         trial.expect(f"resumed with group.protocol={protocol}", [r["value"] for r in consumed], [protocol])
         sent = trial.server.traffic.requests & {CONSUMER_GROUP_HEARTBEAT, JOIN_GROUP}
         trial.expect("the key of the request that joined", sent, {request})
+        if trial.name == "java" and protocol == "consumer":
+            by_id = {(OFFSET_COMMIT, 10), (OFFSET_FETCH, 10)}
+            trial.expect("the requests for offsets with topic ids", trial.server.traffic.versions & by_id, by_id)
 
 
 def transact(trial: Trial, library: Adapter, protocol: str) -> None:

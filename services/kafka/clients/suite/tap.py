@@ -16,7 +16,12 @@ from dataclasses import dataclass, field
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
-PRODUCE, JOIN_GROUP, END_TXN, CONSUMER_GROUP_HEARTBEAT = 0, 11, 26, 68
+PRODUCE = 0
+OFFSET_COMMIT = 8
+OFFSET_FETCH = 9
+JOIN_GROUP = 11
+END_TXN = 26
+CONSUMER_GROUP_HEARTBEAT = 68
 
 # A request's key and version.
 _HEADER = struct.Struct(">hh")
@@ -48,6 +53,8 @@ class Traffic:
     """The kinds of batches that were produced."""
     requests: set[int] = field(default_factory=set)
     """The keys of the requests that were sent."""
+    versions: set[tuple[int, int]] = field(default_factory=set)
+    """The same keys, each with the versions in which it was sent."""
     interruptions: queue.SimpleQueue[Callable[[int], None]] = field(default_factory=queue.SimpleQueue)
     """Each is called once, with a broker's port, as soon as a commit was sent there. The client gets no answer."""
 
@@ -101,8 +108,9 @@ class Tap:
             answers.join()
 
     def _note(self, request: bytes) -> None:
-        key, _ = _HEADER.unpack_from(request)
+        key, version = _HEADER.unpack_from(request)
         self._traffic.requests.add(key)
+        self._traffic.versions.add((key, version))
         if key == PRODUCE and (batch := last_batch(request)):
             self._traffic.batches.add(batch)
 

@@ -1,6 +1,6 @@
 //! OffsetCommit.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kafka_protocol::{
@@ -14,6 +14,7 @@ use kafka_protocol::{
 use quorate_client::{Commit, ErrorKind};
 use quorate_kit::shell;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::{
     Answer, code,
@@ -29,9 +30,7 @@ use crate::{call::Call, topics::Partition};
 /// The limit of a cursor's state, and Kafka's default.
 const MAX_METADATA_BYTES: usize = 4096;
 
-const RETRY_AFTER: Duration = Duration::from_millis(100);
-
-pub(crate) async fn offset_commit(
+pub(super) async fn offset_commit(
     call: &Call,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
@@ -42,7 +41,7 @@ pub(crate) async fn offset_commit(
         && call.gateway.sites.is_settling()
         && tenure::owns(&call.gateway, names::hash(&request.group_id) % names::LOGS)
     {
-        tokio::time::sleep(RETRY_AFTER).await;
+        tokio::time::sleep(tenure::RETRY_AFTER).await;
         answers = commit_all(call, &request).await;
     }
     let topics = request.topics.iter().map(|topic| {
@@ -91,12 +90,19 @@ pub(super) async fn look_up<'a>(
     deadline: Instant,
 ) -> Found<'a> {
     let mut wanted = BTreeMap::new();
+    let mut given_ids = BTreeMap::new();
     for topic in &request.topics {
+        if !topic.topic_id.is_nil() {
+            given_ids.insert(topic.name.as_str(), topic.topic_id);
+        }
         wanted
             .extend(topic.partitions.iter().map(|p| ((topic.name.as_str(), p.partition_index), p)));
     }
     let wanted: Vec<((&str, i32), &Wanted)> = wanted.into_iter().collect();
-    let find = |index: usize| find(call, wanted[index].0.0, wanted[index].1);
+    let find = |index: usize| {
+        let ((topic, _), partition) = wanted[index];
+        find(call, topic, given_ids.get(topic).copied(), partition)
+    };
     let found = partitions::each(0..wanted.len(), deadline, find).await;
     let mut scope = Scope::default();
     for (&((topic, index), wanted), found) in wanted.iter().zip(&found) {
@@ -149,8 +155,13 @@ async fn commit_all<'a>(
     Ok(wanted.iter().map(|(key, _)| *key).zip(answers).collect())
 }
 
-/// The partition, and how many its topic has.
-async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i32)> {
+/// The partition, and how many its topic has. `given_id` is the topic's id in the request.
+async fn find(
+    call: &Call,
+    topic: &str,
+    given_id: Option<Uuid>,
+    wanted: &Wanted,
+) -> Answer<(Partition, i32)> {
     if wanted.committed_metadata.as_ref().is_some_and(|text| text.len() > MAX_METADATA_BYTES) {
         return Err(Error::OffsetMetadataTooLarge);
     }
@@ -158,12 +169,16 @@ async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i
     if !user(call).may_read(topic) {
         return Err(Error::TopicAuthorizationFailed);
     }
-    let (topics, index) = (&call.gateway.topics, wanted.partition_index);
+    let topics = &call.gateway.topics;
+    let index = wanted.partition_index;
     let partition = match topics.partition(call, topic, index).await {
         // A lost partition must not make the consumer give up its coordinator.
         Err(lost) if lost.error == Error::KafkaStorageError => Err(Error::UnknownTopicOrPartition),
         found => found.map_err(partitions::error),
     }?;
+    if given_id.is_some_and(|id| id != partition.topic_id) {
+        return Err(Error::UnknownTopicId);
+    }
     let count = topics.count(call, topic).await.map_err(partitions::error)?;
     Ok((partition, count.max(index.saturating_add(1))))
 }

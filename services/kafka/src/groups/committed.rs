@@ -85,7 +85,7 @@ fn distinct<'a>(topics: impl Iterator<Item = (&'a str, &'a Vec<i32>)>) -> Vec<(&
     Vec::from_iter(named)
 }
 
-pub(crate) async fn offset_fetch(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(super) async fn offset_fetch(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let require_stable = request.require_stable;
     let mut shared = Shared { deadline: partitions::deadline(), cursors: None, require_stable };
     if call.version < BATCHES_SINCE {

@@ -7,12 +7,13 @@
 //! |---|---|
 //! | `group`, `rebalance` | one group: its classic members, and the way to its next generation. Pure |
 //! | `consumers` | its members of KIP-848, and their partitions. Pure |
-//! | `access` | who may use and see a group. Pure |
+//! | `access` | the permissions to use and to see a group. Pure |
 //! | `registry` | the groups of one log: their memory, and which ones must be stored. Pure |
 //! | `stored`, `names` | a group's records; the names of logs and cursors |
 //! | `journal` | fencing, reading, appending to and trimming a log of groups |
 //! | `coordinator`, `tenure` | serving one log; taking it over and giving it up |
 //! | `discovery`, `membership`, `heartbeats`, `commit`, `committed`, `listing`, `description`, `deletion` | the requests |
+//! | `topic_ids` | OffsetCommit and OffsetFetch with the ids of topics |
 //! | `transactional` | TxnOffsetCommit, and waiting for the transactions that have offsets |
 //! | `forks` | ending memberships from before a promotion or a restore. Pure |
 //! | `handover` | taking the groups along to another site |
@@ -45,14 +46,13 @@ mod stored;
 mod tenure;
 #[cfg(test)]
 mod tests;
+mod topic_ids;
 mod transactional;
 mod unrecorded;
 
 use kafka_protocol::{ResponseError, protocol::StrBytes};
 
 pub(crate) use self::{
-    commit::offset_commit,
-    committed::offset_fetch,
     consumers::compile as compile_pattern,
     deletion::{delete_groups, offset_delete},
     description::{consumer_group_describe, describe_groups},
@@ -62,6 +62,7 @@ pub(crate) use self::{
     membership::{SESSION_TIMEOUT_MS, heartbeat, join_group, leave_group, sync_group},
     names::cursor_name,
     tenure::{Groups, run},
+    topic_ids::{offset_commit, offset_fetch},
     transactional::{check_superseded, txn_offset_commit},
 };
 

@@ -49,7 +49,7 @@ pub fn all_of(topics: &BTreeMap<String, i32>) -> Vec<(&str, i32)> {
 /// The code for a partition in an answer about offsets, where clients don't retry the temporary errors of topics.
 pub fn error(refusal: impl Into<Refusal>) -> Error {
     match refusal.into().error {
-        error @ Error::UnknownTopicOrPartition => error,
+        error @ (Error::UnknownTopicOrPartition | Error::UnknownTopicId) => error,
         error if error.is_retriable() => Error::NotCoordinator,
         error => error,
     }

@@ -45,6 +45,11 @@ impl Topics {
         Ok(Identified { name, id, partitions: topic.partitions })
     }
 
+    /// The id that the topic has after this call began, or during an outage, its last known one.
+    pub async fn current_id(&self, call: &Call, topic: &str) -> Result<Uuid, Refusal> {
+        Ok(self.current(call, topic).await?.first.topic_id)
+    }
+
     /// Like [`Self::current`]. A refusal never has the topic's name.
     pub(super) async fn current_by_id(&self, call: &Call, id: Uuid) -> Result<Summary, Refusal> {
         let name = self.directory.name_of(call, id).await?;

@@ -11,7 +11,8 @@ use super::{
     Closed, Request,
     layout::{
         Field::{
-            self, Blob, Optional, Preset, Since, Struct, Structs, Tagged, Text, Until, Values,
+            self, Blob, NameOrId, Optional, Preset, Since, Struct, Structs, Tagged, Text, Until,
+            Values,
         },
         I8, I16, I32, I64, UUID,
     },
@@ -24,6 +25,12 @@ pub(super) struct Api {
 }
 
 const LAST_PRODUCE_BY_NAME: i16 = 12;
+
+/// From this version on, OffsetCommit and OffsetFetch have the ids of topics.
+pub(crate) const OFFSETS_BY_ID_SINCE: i16 = 10;
+
+/// A topic in these requests and their answers.
+pub(super) const OFFSETS_TOPIC: Field = NameOrId(OFFSETS_BY_ID_SINCE);
 
 /// A leader epoch, which is −1 if the client knows none.
 const EPOCH: Field = Preset(&[0xff; 4]);
@@ -94,13 +101,15 @@ apis! {
         Structs(&[UUID, Values(&I32)]),
     ];
     ConsumerGroupDescribe 0..=1 => [Values(&Text), I8];
-    OffsetCommit 1..=9 => [
+    OffsetCommit 1..=10 => [
         Text, I32, Text, Since(7, &Text), Since(2, &Until(4, &I64)),
-        Structs(&[Text, Structs(&[I32, I64, Since(6, &I32), Until(1, &I64), Text])]),
+        Structs(&[OFFSETS_TOPIC, Structs(&[I32, I64, Since(6, &I32), Until(1, &I64), Text])]),
     ];
-    OffsetFetch 1..=9 => [
+    OffsetFetch 1..=10 => [
         Until(7, &Text), Until(7, &Structs(&[Text, Values(&I32)])),
-        Since(8, &Structs(&[Text, Since(9, &Text), Since(9, &I32), Structs(&[Text, Values(&I32)])])),
+        Since(8, &Structs(&[
+            Text, Since(9, &Text), Since(9, &I32), Structs(&[OFFSETS_TOPIC, Values(&I32)]),
+        ])),
         Since(7, &I8),
     ];
     OffsetDelete 0..=0 => [Text, Structs(&[Text, Structs(&[I32])])];

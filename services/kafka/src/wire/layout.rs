@@ -23,6 +23,8 @@ pub(super) enum Field {
     Preset(&'static [u8]),
     Text,
     Blob,
+    /// A topic's name, and from this version on, its id. A translation writes the id as a name.
+    NameOrId(i16),
     /// An array of plain values.
     Values(&'static Field),
     /// An array of structures.
@@ -133,7 +135,8 @@ impl<'a> Walk<'a> {
         let length = match *field {
             Field::Fixed(length) => length,
             Field::Preset(bytes) => bytes.len(),
-            Field::Text => self.length(2)?,
+            Field::NameOrId(first) if self.version >= first => return self.field(&UUID),
+            Field::Text | Field::NameOrId(_) => self.length(2)?,
             Field::Blob => self.length(4)?,
             Field::Values(element) => return self.array(|walk| walk.field(element)),
             Field::Structs(fields) => return self.array(|walk| walk.structure(fields)),

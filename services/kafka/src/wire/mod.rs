@@ -18,9 +18,10 @@ use kafka_protocol::{
 };
 
 pub(crate) use self::{
-    apis::api_versions,
+    apis::{OFFSETS_BY_ID_SINCE, api_versions},
     frame::{Budget, Frame, MAX_FRAME_BYTES},
     outgoing::Outgoing,
+    translate::{id_as_name, id_in_name},
 };
 
 /// Why a connection ends.
@@ -128,7 +129,8 @@ impl Reply {
         let header_version = key.response_header_version(version);
         let translated = match translate::find(key, version) {
             Some(translation) => {
-                let (mut known, fields) = (BytesMut::new(), translation.answer);
+                let mut known = BytesMut::new();
+                let fields = translation.answer;
                 message.encode(&mut known, translation.known).map_err(wrong)?;
                 let answer = translate::translate(key, fields, &known, translation.known, version);
                 Some(answer.expect("an answer has the layout of its translation"))

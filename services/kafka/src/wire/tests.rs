@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use super::{
     Request,
     apis::{APIS, Api, api_versions},
-    layout::{Field, MAX_ELEMENTS, PRESENT},
+    layout::{Field, MAX_ELEMENTS, PRESENT, UUID},
 };
 
 /// Writes a random request from a layout.
@@ -33,7 +33,8 @@ impl Writer {
         let length = match *field {
             Field::Fixed(length) => length,
             Field::Preset(bytes) => bytes.len(),
-            Field::Text => self.length(2),
+            Field::NameOrId(first) if self.version >= first => return self.field(&UUID),
+            Field::Text | Field::NameOrId(_) => self.length(2),
             Field::Blob => self.length(4),
             Field::Values(element) => return (0..self.length(4)).for_each(|_| self.field(element)),
             Field::Structs(fields) => {

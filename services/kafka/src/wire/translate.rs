@@ -5,11 +5,15 @@
 
 use std::ops::RangeInclusive;
 
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, TopicName};
+use uuid::{Uuid, fmt::Hyphenated};
 
-use super::layout::{
-    Field::{self, Fixed, Optional, Preset, Rewritten, Since, Struct, Structs, Text},
-    I8, I16, I32, I64, Malformed, Walk,
+use super::{
+    apis::OFFSETS_TOPIC,
+    layout::{
+        Field::{self, Fixed, NameOrId, Optional, Preset, Rewritten, Since, Struct, Structs, Text},
+        I8, I16, I32, I64, Malformed, Walk,
+    },
 };
 
 /// How some versions of a request are served.
@@ -42,6 +46,18 @@ pub(super) const TRANSLATIONS: &[Translation] = &[
         answer: &[Since(2, &I32), Structs(&[Text, Structs(&[I16, I32, Since(1, &I32), I64])])],
     },
     Translation { key: ApiKey::OffsetCommit, versions: 1..=1, known: 2, answer: &[] },
+    Translation {
+        key: ApiKey::OffsetCommit,
+        versions: 10..=10,
+        known: 9,
+        answer: &[I32, Structs(&[OFFSETS_TOPIC, Structs(&[I32, I16])])],
+    },
+    Translation {
+        key: ApiKey::OffsetFetch,
+        versions: 10..=10,
+        known: 9,
+        answer: &[I32, Structs(&[Text, Structs(&[OFFSETS_TOPIC, Structs(OFFSET)]), I16])],
+    },
     Translation {
         key: ApiKey::DeleteGroups,
         versions: 3..=3,
@@ -76,6 +92,9 @@ pub(super) const TRANSLATIONS: &[Translation] = &[
     Translation { key: ApiKey::DeleteAcls, versions: 0..=0, known: 1, answer: &[] },
 ];
 
+/// One partition in the answer to OffsetFetch.
+const OFFSET: &[Field] = &[I32, I64, I32, Text, I16];
+
 /// One directory in the answer to DescribeLogDirs.
 const DIRECTORY: &[Field] =
     &[I16, Text, Structs(&[Text, Structs(&[I32, I64, I64, I8])]), I64, I64, Since(5, &I8)];
@@ -97,6 +116,28 @@ fn list_of_offsets(offset: &[u8], out: &mut Vec<u8>) {
 fn is_default(source: &[u8], out: &mut Vec<u8>) {
     const SET_FOR_TOPIC: u8 = 1;
     out.push(u8::from(source != [SET_FOR_TOPIC]));
+}
+
+/// How a handler writes an id into an answer whose known version has only a name.
+pub(crate) fn id_as_name(id: Uuid) -> TopicName {
+    TopicName(id.hyphenated().to_string().into())
+}
+
+/// The id that a translation has put in place of a topic's name.
+pub(crate) fn id_in_name(name: &TopicName) -> Uuid {
+    Uuid::try_parse(name).expect("the translation has written an id")
+}
+
+/// Both forms of a topic are only in versions with compact lengths, which are one too high.
+fn write_id_as_name(id: &[u8], out: &mut Vec<u8>) {
+    let id = Uuid::from_slice(id).expect("the layout has a whole id");
+    out.push(Hyphenated::LENGTH as u8 + 1);
+    out.extend(id_as_name(id).as_bytes());
+}
+
+fn write_name_as_id(name: &[u8], out: &mut Vec<u8>) {
+    let id = Uuid::try_parse_ascii(&name[1..]).expect("the handler has written an id");
+    out.extend(id.as_bytes());
 }
 
 pub(super) fn find(key: ApiKey, version: i16) -> Option<&'static Translation> {
@@ -145,15 +186,26 @@ impl<'a> Translator<'a> {
                 let length = self.copy(|source| source.length(4))?;
                 (0..length).try_for_each(|_| self.structure(fields))
             }
-            Rewritten(field, rewrite) => {
-                let start = self.out.len();
-                self.keep(field)?;
-                let original = self.out.split_off(start);
-                rewrite(&original, &mut self.out);
-                Ok(())
+            Rewritten(field, rewrite) => self.rewrite(field, rewrite),
+            NameOrId(first) if self.source.version >= first => {
+                self.rewrite(field, write_id_as_name)
             }
+            NameOrId(first) if self.to >= first => self.rewrite(field, write_name_as_id),
             _ => self.copy(|source| source.field(field)),
         }
+    }
+
+    /// Replaces a plain value with what `rewrite` writes for it.
+    fn rewrite(
+        &mut self,
+        field: &Field,
+        rewrite: fn(&[u8], &mut Vec<u8>),
+    ) -> Result<(), Malformed> {
+        let start = self.out.len();
+        self.copy(|source| source.field(field))?;
+        let original = self.out.split_off(start);
+        rewrite(&original, &mut self.out);
+        Ok(())
     }
 
     fn structure(&mut self, fields: &[Field]) -> Result<(), Malformed> {
@@ -178,7 +230,7 @@ impl<'a> Translator<'a> {
             Preset(bytes) => return self.out.extend(bytes),
             Field::Tagged(..) => 0,
             Fixed(length) => length,
-            Struct(_) | Optional(_) | Rewritten(..) => {
+            Struct(_) | Optional(_) | Rewritten(..) | NameOrId(_) => {
                 unreachable!("no translation adds a field like {field:?}")
             }
             _ if self.source.compact => return self.out.push(1),
