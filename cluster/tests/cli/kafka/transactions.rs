@@ -3,6 +3,7 @@
 pub mod client;
 mod faults;
 mod groups;
+mod limits;
 mod sites;
 
 use kafka_protocol::{
@@ -180,6 +181,29 @@ fn a_late_request_on_an_abandoned_connection_does_not_end_the_next_transaction()
     producer.add_group(&tool).unwrap();
     let late = producer.connection.call(3, &producer.offset_request(&tool, 0, 1));
     assert_eq!(result(late.topics[0].partitions[0].error_code), Err(CoordinatorLoadInProgress));
+}
+
+#[test]
+fn a_client_that_never_reuses_a_connection_works_with_an_epoch_for_each_transaction() {
+    let cluster = Cluster::of(1);
+    let gateway = start(&cluster);
+    let mut producer = Producer::new(gateway.connect(), "copier");
+    let abort_once = |producer: &Producer| {
+        result(gateway.connect().call(3, &producer.end_request(false)).error_code)
+    };
+    for _ in 0..2 {
+        producer.init(LONG_MS).unwrap();
+        producer.write(&["out"], "first in its epoch");
+        cluster.wait("the abort", |_| match abort_once(&producer) {
+            Err(CoordinatorNotAvailable) => false,
+            answer => answer.map(|()| true).unwrap(),
+        });
+    }
+    let advice = "must call InitProducerId before each transaction";
+    assert!(!has_printed(&gateway, advice));
+    producer.write(&["out"], "second in its epoch");
+    assert_eq!(abort_once(&producer), Err(CoordinatorLoadInProgress));
+    assert!(has_printed(&gateway, advice));
 }
 
 #[test]

@@ -60,7 +60,8 @@ pub enum Mistake {
     KeepsLateCursor,
     /// An assignment is handed out while a transaction has pending offsets.
     RebalanceDoesNotWait,
-    /// Any connection can end a transaction.
+    /// Any connection can end a transaction. Holding its request for a while is the same mistake, because any step
+    /// can be taken late.
     AnyConnectionEnds,
     /// A new connection gets the outcome of a decided transaction, and the old one stays trusted.
     RepetitionDoesNotTakeOver,
@@ -117,8 +118,8 @@ struct Row {
     /// The partitions that have a record in the transaction's range of the staging log.
     staged: [bool; PARTITIONS],
     has_offset: bool,
-    /// The connection that may end the transaction.
-    connection: usize,
+    /// The connection that may end the transaction. `None`: any, because none has sent EndTxn in this epoch.
+    connection: Option<usize>,
 }
 
 impl Row {

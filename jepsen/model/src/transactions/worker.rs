@@ -145,14 +145,14 @@ impl Transactions {
             return afterwards;
         }
         let challenged_in = &mut state.connections[connection].challenged_in;
-        let may_end = seen.connection == connection
+        let may_end = seen.connection.is_none_or(|trusted| trusted == connection)
             || *challenged_in == Some(seen.number)
             || self.mistake == Mistake::AnyConnectionEnds;
         if !may_end {
             *challenged_in = Some(seen.number);
             return Break(Answer::Repeat);
         }
-        let changed = Row { phase, connection, ..seen };
+        let changed = Row { phase, connection: Some(connection), ..seen };
         if changed != seen {
             if state.row != seen && self.mistake != Mistake::UnconditionalWrite {
                 return Continue(Progress::Sent);

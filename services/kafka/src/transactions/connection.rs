@@ -36,7 +36,7 @@ struct Memory {
 }
 
 pub(crate) struct Connection {
-    pub(super) id: u64,
+    id: u64,
     memory: Mutex<Memory>,
 }
 

@@ -51,7 +51,6 @@ async fn init(call: &Call, id: &str, request: &InitProducerIdRequest) -> Result<
         administrator: call.caller.administrator,
         presented: (presented.id >= 0).then_some(presented),
         timeout_ms: check_timeout(request.transaction_timeout_ms)?,
-        connection: call.connection.id,
         fresh_id: produce::issue_producer_id(),
     };
     readiness::check(&call.gateway, init.principal).await?;

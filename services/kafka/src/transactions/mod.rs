@@ -98,11 +98,20 @@ pub(crate) fn coordinating_log(call: &Call, id: &str) -> Result<String, Refusal>
 
 /// Most answers about transactions have no message, so the operator gets it.
 fn report(call: &Call, id: &str, refusal: &Refusal) {
-    use ResponseError::{ConcurrentTransactions, CoordinatorLoadInProgress};
-    if !matches!(refusal.error, ConcurrentTransactions | CoordinatorLoadInProgress) {
-        let id: String = id.chars().take(names::SHOWN_ID_CHARACTERS).collect();
-        let (peer, message) = (call.peer.ip(), &refusal.message);
-        call.gateway.report(&format!("refused {peer} with the transactional id {id:?}: {message}"));
+    let peer = call.peer.ip();
+    match refusal.error {
+        ResponseError::ConcurrentTransactions => {}
+        // Every producer gets this when its gateway changes, so the line names no id.
+        ResponseError::CoordinatorLoadInProgress => call.gateway.reporter.remind(&format!(
+            "asked a transactional producer at {peer} to repeat a request on the same connection, \
+             to prove that it is not a delayed one. Most clients do that automatically. One that \
+             fails with COORDINATOR_LOAD_IN_PROGRESS must call InitProducerId before each transaction"
+        )),
+        _ => {
+            let id: String = id.chars().take(names::SHOWN_ID_CHARACTERS).collect();
+            let why = &refusal.message;
+            call.gateway.report(&format!("refused {peer} with the transactional id {id:?}: {why}"));
+        }
     }
 }
 

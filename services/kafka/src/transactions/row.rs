@@ -61,10 +61,11 @@ pub struct Row {
     /// Oldest first.
     #[prost(message, repeated, tag = "15")]
     pub leftovers: Vec<Leftover>,
-    /// The connection that may send EndTxn without having to repeat it.
-    #[prost(fixed64, tag = "16")]
-    pub ending_connection: u64,
-    /// The same for TxnOffsetCommit. `None`: any connection, because no such request can be late yet.
+    /// The connection that may send EndTxn without having to repeat it. `None`: any connection, because no such
+    /// request of this epoch can be late yet.
+    #[prost(fixed64, optional, tag = "16")]
+    pub ending_connection: Option<u64>,
+    /// The same for TxnOffsetCommit.
     #[prost(fixed64, optional, tag = "17")]
     pub offsets_connection: Option<u64>,
     /// The principal has staged too much, so this transaction can't stage more.

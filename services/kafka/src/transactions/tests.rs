@@ -25,7 +25,6 @@ const INIT: Init<'static> = Init {
     administrator: false,
     presented: None,
     timeout_ms: 10_000,
-    connection: OWN.connection,
     fresh_id: 7,
 };
 
@@ -105,8 +104,13 @@ fn a_connection_takes_over_only_by_repeating_its_request_within_one_transaction(
     };
     let mut row = open_row();
     let from = sender(&row);
-    assert_eq!(error(end(&mut row)), Some(CoordinatorLoadInProgress));
+    assert_eq!(
+        end(&mut row.clone()),
+        Ok(()),
+        "nothing can be late in an epoch's first transaction"
+    );
     row.end(from, OWN, false, Some(0)).unwrap();
+    assert_eq!(error(end(&mut row)), Some(CoordinatorLoadInProgress));
     row.open(from, 0).unwrap();
     assert_eq!(error(end(&mut row)), Some(CoordinatorLoadInProgress), "its repetition is late");
     assert_eq!(end(&mut row), Ok(()));

@@ -20,7 +20,7 @@ pub const NO_CONNECTION: u64 = 0;
 /// The highest epoch that a producer gets. Fencing it still fits into Kafka's 16 bits.
 pub const LAST_EPOCH: i32 = i16::MAX as i32 - 1;
 
-/// Who sent a request about a transaction.
+/// The sender of a request about a transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Sender<'a> {
     pub principal: &'a str,
@@ -42,7 +42,6 @@ pub struct Init<'a> {
     /// What a running producer presents to raise its own epoch.
     pub presented: Option<Producer>,
     pub timeout_ms: u32,
-    pub connection: u64,
     /// In case that a new producer id is needed.
     pub fresh_id: i64,
 }
@@ -97,7 +96,7 @@ impl Row {
         }
         self.principal = init.principal.to_owned();
         self.timeout_ms = init.timeout_ms;
-        self.ending_connection = init.connection;
+        self.ending_connection = None;
         self.offsets_connection = None;
         self.set_state(State::Empty);
         Ok(producer)
@@ -193,7 +192,7 @@ impl Row {
         offsets: &BTreeMap<String, Offset>,
     ) -> Result<(), Refusal> {
         self.check_open(sender)?;
-        self.check_timely(self.offsets_connection.unwrap_or(via.connection), via)?;
+        self.check_timely(self.offsets_connection, via)?;
         self.offsets_connection = Some(via.connection);
         let Some(pending) = self.groups.get_mut(group) else {
             let message = "the group has not been added to the transaction";
@@ -230,7 +229,7 @@ impl Row {
         }
         // A repetition takes over too, because another one may still be on its way on the previous connection.
         self.check_timely(self.ending_connection, via)?;
-        self.ending_connection = via.connection;
+        self.ending_connection = Some(via.connection);
         if self.state() != State::Open {
             return Ok(());
         }
@@ -251,9 +250,11 @@ impl Row {
 
     /// A request on which its client has given up could take effect in the next transaction. So only one connection is
     /// trusted. Another one takes over by repeating its request within one transaction, which proves that the client
-    /// still waits for it.
-    fn check_timely(&self, trusted: u64, via: Via) -> Result<(), Refusal> {
-        if via.connection == trusted || via.challenged_in == Some(self.transaction()) {
+    /// still waits for it. Holding the request would prove nothing, because the end of its connection can be as late as
+    /// the request itself.
+    fn check_timely(&self, trusted: Option<u64>, via: Via) -> Result<(), Refusal> {
+        let is_trusted = trusted.is_none_or(|trusted| trusted == via.connection);
+        if is_trusted || via.challenged_in == Some(self.transaction()) {
             return Ok(());
         }
         let message = "the request has come on a new connection; repeat it there";
