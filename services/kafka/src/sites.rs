@@ -14,6 +14,7 @@ use quorate_client::{
     copy::{LinkRole, LinkStatus},
 };
 use quorate_kit::{options::Global, sdk};
+use quorate_proto::patterns;
 use tokio::time::{Instant, sleep};
 
 const ASK_EVERY: Duration = Duration::from_millis(250);
@@ -77,6 +78,14 @@ impl Reports {
             all.iter().map(|link| link.row).min_by_key(|row| (row.name.as_str(), row.id))?;
         all.retain(|link| link.row.id == first.id);
         all.into_iter().max_by_key(|link| (link.row.term, link.is_open()))
+    }
+
+    /// Whether no link covers the topic, while the origin is not the site that writes.
+    fn is_left_at_origin(&self, topic: &str) -> bool {
+        let has_left_origin = self.newest().is_some_and(|link| link.home().site != link.origin());
+        let links = self.0.iter().flatten().flat_map(|who| &who.links);
+        let mut covered = links.flat_map(|link| &link.patterns);
+        has_left_origin && !covered.any(|pattern| patterns::matches(pattern, topic))
     }
 
     /// Where a gateway has to move from `home`. It waits until the new site is open.
@@ -162,6 +171,17 @@ impl Sites {
     /// Whether the gateway has just moved.
     pub fn is_settling(&self) -> bool {
         self.moved.lock().is_some_and(|moved| moved.elapsed() < 2 * MOVE_WITHIN)
+    }
+
+    /// Whether this term began with a forced promotion, and the old site has not rejoined yet.
+    pub fn was_promoted_in(&self, term: Term) -> bool {
+        let reports = self.reports.lock();
+        reports.newest().is_some_and(|link| link.row.forced && link.home().term == Some(term))
+    }
+
+    /// Whether a topic of this name belongs to the origin, although another site has taken over.
+    pub fn is_left_at_origin(&self, topic: &str) -> bool {
+        self.are_several() && self.reports.lock().is_left_at_origin(topic)
     }
 
     /// Whether the home is a mirror that has been the source. In doubt it is, so clients retry.

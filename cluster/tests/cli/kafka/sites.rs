@@ -1,5 +1,7 @@
 //! Switches, promotions and restores, as Kafka's clients see them.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::{
     ResponseError::{self, *},
     messages::{
@@ -16,14 +18,21 @@ use super::{
         consumers::{Consumer, LONG_SESSIONS},
     },
     harness::{Gateway, text, topic},
+    topics::admin::lookup,
 };
 use crate::{cluster::Cluster, sites::Site};
 
 const GROUP: &str = "123456789";
-/// Where the other site keeps that group.
+/// Where the site that writes keeps that group.
+const GROUPS: &str = "_kafka/groups/3";
+/// Where the other site keeps it.
 const STANDBY: &str = "_kafka/standby/3";
 /// The second partition, which the cache of topics treats differently.
 const LOG: &str = "orders/1";
+
+fn has_printed(gateway: &Gateway, words: &str) -> bool {
+    gateway.process.output().unwrap().contains(words)
+}
 
 fn append(cluster: &Cluster, records: usize) {
     assert!(
@@ -44,6 +53,11 @@ fn consuming(gateway: &Gateway) -> Consumer {
     consumer.member.group = text("consumers-5").into();
     consumer.await_partitions(2);
     consumer
+}
+
+fn has_standby(site: &Cluster, term: &str) -> bool {
+    site.quorate(&["log", "describe", STANDBY]).status.success()
+        && site.json(&["log", "describe", STANDBY])["attributes"]["groups.term"] == term
 }
 
 fn committed(member: &mut Member) -> i64 {
@@ -165,10 +179,6 @@ fn members_and_producers_continue_through_switches_and_without_the_old_site() {
     let mut consumer = consuming(&gateway);
     let mut producer = gateway.connect();
     let id = producer.new_producer();
-    let has_standby = |site: &Cluster, term: &str| {
-        site.quorate(&["log", "describe", STANDBY]).status.success()
-            && site.json(&["log", "describe", STANDBY])["attributes"]["groups.term"] == term
-    };
     for (sequence, (new, old)) in (0..).zip([(&us, &eu), (&eu, &us)]) {
         let offset = i64::from(sequence);
         assert_eq!(producer.append(LOG, (id, 0, sequence), &["r"]), Ok(offset));
@@ -194,6 +204,66 @@ fn members_and_producers_continue_through_switches_and_without_the_old_site() {
     assert_eq!(gateway.connect().append(LOG, (id, 0, 2), &["r"]), Ok(2));
     member.commit(8, &[(1, 3, "")]).unwrap();
     assert_eq!(read(&gateway, 0, 0), Ok(vec![0; 3]));
+}
+
+#[test]
+fn after_a_promotion_a_new_member_does_not_wait_for_one_in_the_standby_copy() {
+    let (mut eu, us) = Site::pair();
+    eu.ok(&["topic", "create", TOPIC, "--partitions", "2"]);
+    let _runner = us.mirror("dr", &eu, TOPIC);
+    let gateway = Gateway::start(&us, &[["--other-site", &eu.profile], LONG_SESSIONS].concat());
+    let mut gone = consuming(&gateway);
+    us.wait("the member's copy", |us| has_standby(us, "1") && us.next_offset(STANDBY) > 0);
+    eu.cluster.kill_node(1);
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    us.wait("the gateway to move", |_| has_printed(&gateway, "using the standby copy"));
+
+    let mut new = Consumer::new(gateway.connect(), "new");
+    new.member.group = gone.member.group.clone();
+    assert_eq!(new.await_partitions(2), [0, 1]);
+    assert_eq!(gone.heartbeat(), Err(UnknownMemberId));
+}
+
+#[test]
+fn just_after_a_switch_a_member_leaves_at_its_first_attempt() {
+    let (eu, us) = Site::pair();
+    eu.ok(&["topic", "create", TOPIC, "--partitions", "2"]);
+    let _runner = us.mirror("dr", &eu, TOPIC);
+    let gateway = Gateway::start(&us, &[["--other-site", &eu.profile], LONG_SESSIONS].concat());
+    let mut consumer = consuming(&gateway);
+    let began = Instant::now();
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);
+    eu.wait("the gateway to move", |eu| has_standby(eu, "2"));
+    // The coordinator fails while it stores the request, as it does when the gateway moves.
+    us.ok(&["fence", GROUPS]);
+    match consumer.leave_once() {
+        Ok(()) => assert!(consumer.describe().unwrap().members.is_empty()),
+        Err(error) => {
+            assert!(began.elapsed() >= Duration::from_secs(12), "{error:?} without waiting");
+            assert!(has_printed(&gateway, "a member could not leave the group"));
+        }
+    }
+}
+
+#[test]
+fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
+    let (eu, us) = Site::pair();
+    let _runner = us.mirror("dr", &eu, "linked*");
+    let gateway = Gateway::start(&us, &["--other-site", &eu.profile]);
+    gateway.connect().create_topic("early", 1, &[]);
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    us.wait("the gateway to move", |_| has_printed(&gateway, "moving the broker"));
+
+    gateway.connect().create_topic("linked.new", 1, &[]);
+    gateway.connect().create_topic("outside", 1, &[]);
+    eu.wait("the automatic creation", |_| {
+        gateway.connect().call(9, &lookup("automatic", true)).topics[0].error_code == 0
+    });
+    let names = ["early", "linked.new", "outside", "automatic"];
+    let is_at_new_site = |name| us.quorate(&["log", "describe", name]).status.success();
+    assert_eq!(names.map(is_at_new_site), [false, true, false, false]);
+    let is_named = |name| has_printed(&gateway, &format!("no link covers the topic {name:?}"));
+    assert_eq!(names.map(is_named), [false, false, true, true]);
 }
 
 #[test]

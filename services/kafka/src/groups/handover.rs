@@ -1,5 +1,5 @@
 //! Taking the groups along when the gateways move to another site, so that members keep their
-//! partitions and their commits succeed.
+//! partitions and their commits succeed. After a forced promotion, the groups come without members.
 //!
 //! A log of groups is marked with the link's term in which it is in use. The first coordinator of a
 //! later term copies the groups from the previous site. That site may be off by then, so
@@ -92,7 +92,10 @@ pub async fn take_over(gateway: &Gateway, home: Home, index: usize) -> Result<(J
         for other in gateway.sites.away_from(home) {
             match previous_in(gateway, &other, &log, last, term).await {
                 Ok(previous) => found.extend(previous),
-                Err(error) => gateway.report(&format!("using the standby copy of {log}: {error}")),
+                Err(error) => gateway.report(&format!(
+                    "using the standby copy of {log}, which may lack the last changes of its \
+                     groups' members: {error}"
+                )),
             }
         }
     }
@@ -108,6 +111,11 @@ pub async fn take_over(gateway: &Gateway, home: Home, index: usize) -> Result<(J
         // Groups from an earlier stay are outdated. Without one, they are this site's own.
         let mut groups = if last.is_some() { Groups::new() } else { loaded.groups.clone() };
         groups.extend(previous.groups);
+        // The standby copy may have members that have left since, and each would keep its
+        // partitions for a whole session. The others have to join again anyway, because of the fork.
+        if gateway.sites.was_promoted_in(term) {
+            groups.values_mut().for_each(|group| group.members.clear());
+        }
         loaded.log_bytes += journal.store(&changes(&loaded.groups, &groups, false), false).await?;
         loaded.groups = groups;
     }

@@ -21,7 +21,7 @@ use super::{
     group::Group,
     membership::{MAX_LABEL_BYTES, shortened},
     partitions,
-    tenure::{coordinator, user},
+    tenure::{coordinator, should_retry_leave, user},
     transactional, unrecorded,
 };
 use crate::{
@@ -48,7 +48,14 @@ pub(crate) async fn consumer_group_heartbeat(
     let name = request.group_id.clone();
     let answered = async {
         let heartbeat = parse(call, request)?;
-        let (beat, is_stable) = serve(call, &name, &heartbeat).await?;
+        let mut served = serve(call, &name, &heartbeat).await;
+        while heartbeat.epoch < JOIN_EPOCH
+            && served.as_ref().is_err_and(|refusal| refusal.error == Error::NotCoordinator)
+            && should_retry_leave(call, &name).await
+        {
+            served = serve(call, &name, &heartbeat).await;
+        }
+        let (beat, is_stable) = served?;
         Ok::<_, Refusal>((heartbeat.member, beat, is_stable))
     };
     let answer = ConsumerGroupHeartbeatResponse::default();

@@ -21,7 +21,7 @@ use super::{
     names,
     rebalance::Join,
     stored::{Profile, Protocol},
-    tenure::{coordinator, user},
+    tenure::{coordinator, should_retry_leave, user},
     transactional, unrecorded,
 };
 use crate::call::Call;
@@ -217,6 +217,18 @@ pub(crate) async fn leave_group(call: &Call, request: LeaveGroupRequest) -> Leav
 }
 
 async fn leave(
+    call: &Call,
+    name: &str,
+    leaving: &[(&str, Option<&str>)],
+) -> Answer<Vec<Answer<()>>> {
+    let mut left = try_to_leave(call, name, leaving).await;
+    while left == Err(Error::NotCoordinator) && should_retry_leave(call, name).await {
+        left = try_to_leave(call, name, leaving).await;
+    }
+    left
+}
+
+async fn try_to_leave(
     call: &Call,
     name: &str,
     leaving: &[(&str, Option<&str>)],

@@ -32,6 +32,8 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(2);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a log is fenced again. Two gateways that both believe they own it take turns at this pace.
 const REST: Duration = Duration::from_secs(1);
+/// Between the attempts of a request that waits for the gateway's move to another site.
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Default)]
 enum Status {
@@ -77,9 +79,31 @@ impl Groups {
 }
 
 pub(super) fn owns(gateway: &Gateway, index: usize) -> bool {
+    gateway.brokers.may_coordinate() && is_assigned(gateway, index)
+}
+
+/// Whether the log belongs to this gateway as soon as it has its lease.
+fn is_assigned(gateway: &Gateway, index: usize) -> bool {
     let live = gateway.brokers.live();
-    gateway.brokers.may_coordinate()
-        && brokers::owner(&live, &names::log_name(index)).id == gateway.brokers.own_id()
+    brokers::owner(&live, &names::log_name(index)).id == gateway.brokers.own_id()
+}
+
+/// For a request to leave that has found no coordinator. Most clients send it only once, and its member would keep
+/// its partitions for a whole session. So while the gateway moves to another site, this pauses and returns `true`.
+pub(super) async fn should_retry_leave(call: &Call, group: &str) -> bool {
+    let gateway = &call.gateway;
+    if !is_assigned(gateway, names::hash(group) % LOGS) {
+        return false;
+    }
+    if gateway.sites.is_settling() {
+        sleep(RETRY_AFTER).await;
+        return true;
+    }
+    gateway.reporter.remind(&format!(
+        "a member could not leave the group \"{group:.200}\", which has no coordinator at the moment. \
+         Unless it tries again, its partitions wait until its session expires"
+    ));
+    false
 }
 
 /// The coordinator of a log. `None`: the log belongs to another gateway.

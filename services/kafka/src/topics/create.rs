@@ -15,6 +15,7 @@ use quorate_client::topic::{Topic, TopicError, check_count, check_name};
 use uuid::Uuid;
 
 use super::{
+    cache::is_outage,
     changed,
     defaults::{self, BrokerSettings},
     describe,
@@ -35,7 +36,12 @@ pub(crate) async fn create_topics(
     let create = |asked| async move {
         let topic = plan(asked, defaults)?;
         let topics = topics_of(call).dry_run(validate_only);
-        changed(call, topic.name(), topics.create(&topic).await)?;
+        let warning = warn_if_left_at_origin(call, topic.name());
+        let created = changed(call, topic.name(), topics.create(&topic).await);
+        created.map_err(|refusal| match warning.filter(|_| is_outage(&refusal)) {
+            Some(warning) => Refusal::new(refusal.error, format!("{}; {warning}", refusal.message)),
+            None => refusal,
+        })?;
         let id = match call.version >= IDS_SINCE && !validate_only {
             true => id_of_new(call, topic.name()).await,
             false => Uuid::nil(),
@@ -62,6 +68,20 @@ pub(crate) async fn create_topics(
             .with_configs(Some(configs.collect()))
     });
     CreateTopicsResponse::default().with_topics(topics.collect())
+}
+
+/// Tells the operator if a new topic of this name would not be at the site that writes, and returns that text.
+pub(super) fn warn_if_left_at_origin(call: &Call, name: &str) -> Option<String> {
+    if !call.gateway.sites.is_left_at_origin(name) {
+        return None;
+    }
+    let warning = format!(
+        "no link covers the topic {name:?}, so it belongs to the site where the link began, not to \
+         the one that has taken over. It has no mirror, and is unavailable without that site. Choose \
+         a name that the link's patterns cover"
+    );
+    call.gateway.reporter.remind(&format!("warning: {warning}"));
+    Some(warning)
 }
 
 /// The topic exists, so a failed lookup must not fail the request. A caller that may only create

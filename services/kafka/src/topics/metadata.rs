@@ -29,6 +29,7 @@ use super::{
     Identified,
     announced::Later,
     cache::{Summary, is_outage},
+    create::warn_if_left_at_origin,
     defaults::{self, BrokerSettings},
     each::before,
     survey::{Survey, find_if_down},
@@ -246,6 +247,7 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
             if !defaults.creates_topics() {
                 return Err(refusal);
             }
+            warn_if_left_at_origin(call, name);
             match create_missing(call, name, &defaults).await {
                 Ok(()) => topics.current(call, name).await,
                 Err(refusal) if is_outage(&refusal) => Err(refusal),

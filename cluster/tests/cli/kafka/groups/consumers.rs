@@ -16,7 +16,7 @@ use kafka_protocol::{
 
 use super::{
     GROUP, LOG,
-    client::{Member, SUBSCRIPTION, TOPIC},
+    client::{Member, SUBSCRIPTION, TOPIC, result},
 };
 use crate::{
     cluster::{Cluster, TIMEOUT},
@@ -49,6 +49,12 @@ impl Consumer {
             .with_subscribed_topic_names(Some(names))
             .with_subscribed_topic_regex(self.pattern.map(text))
             .with_topic_partitions(Some(self.owned.clone()))
+    }
+
+    /// Sends one request to leave, as Java's client does.
+    pub fn leave_once(&mut self) -> Result<(), ResponseError> {
+        let request = self.request().with_member_epoch(-1);
+        result(self.member.connection.call(1, &request).error_code)
     }
 
     /// Returns the indexes of its partitions.
