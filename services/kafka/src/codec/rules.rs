@@ -89,7 +89,8 @@ impl Rules {
     }
 
     pub fn check_size(&self, batch: &[u8]) -> Result<(), Refusal> {
-        let (bytes, limit) = (batch.len(), self.max_message_bytes);
+        let bytes = batch.len();
+        let limit = self.max_message_bytes;
         if bytes <= limit {
             return Ok(());
         }

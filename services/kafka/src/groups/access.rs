@@ -1,4 +1,4 @@
-//! Who may use and see a group. The rules for its topics decide, because those also guard its offsets.
+//! The permissions to use and to see a group. They follow from the rules for its topics, which also guard its offsets.
 //!
 //! A principal may use a group if it
 //! - may read the group's name, `kafka:GROUP`;
@@ -6,11 +6,12 @@
 //! - has a member in it; or
 //! - owns it. The first member that commits makes its principal the owner.
 //!
-//! An empty group also admits a stranger who may read the topics that it brings, so that an earlier use of the name
-//! locks nobody out. Until such a guest commits, it has to leave when the group's application comes back. Its
-//! commit makes it the owner.
+//! Any other principal is a *stranger*. An empty group admits a stranger as a *guest* if it may read the topics to which
+//! it subscribes, so that an earlier use of the name locks nobody out. A guest is dismissed when the group's application
+//! comes back, unless it has committed, which makes it the owner.
 //!
-//! A reserved group admits no strangers, and keeps its owner. Gateways of 0.8.0 reserve every group.
+//! A principal with a rule that names the group *reserves* it by joining. A reserved group admits no strangers, and
+//! keeps its owner. Gateways of 0.8.0 reserve every group.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -20,7 +21,7 @@ use quorate_client::KAFKA_CURSOR_PREFIX;
 use super::{Answer, group::Group, names};
 use crate::security::{Action, Rights};
 
-/// Who sent a request about a group.
+/// The sender of a request about a group.
 #[derive(Clone, Copy, Debug)]
 pub struct User<'a> {
     /// Empty: anonymous.
@@ -51,7 +52,7 @@ impl User<'_> {
             || (group.has_guests && self.reads_all(&group.topics_with_offsets()))
     }
 
-    /// Whether it may use the group, or is a stranger whom the group admits.
+    /// Whether it may use the group, or is a stranger that the group admits.
     pub fn may_enter(self, name: &str, group: &Group) -> bool {
         let is_open = group.owner.is_none() || (!group.is_reserved && self.rights.are_known());
         (is_open && group.is_empty()) || self.may_use(name, group)

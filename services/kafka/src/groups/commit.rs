@@ -135,9 +135,13 @@ async fn commit_all<'a>(
     coordinator.stored().await?;
 
     let cursor = names::cursor_name(&request.group_id);
-    let (coordinator, cursor, wanted, found) = (&*coordinator, &*cursor, &wanted, &found);
+    let coordinator = &*coordinator;
+    let cursor = &*cursor;
+    let wanted = &wanted;
+    let found = &found;
     let commit = |index: usize| async move {
-        let (((topic, _), wanted), (partition, _)) = (wanted[index], found[index].clone()?);
+        let ((topic, _), wanted) = wanted[index];
+        let (partition, _) = found[index].clone()?;
         let commit = Commit {
             // A negative offset wraps around, and is returned as it was.
             offset: wanted.committed_offset.cast_unsigned(),

@@ -224,7 +224,8 @@ async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Of
     if shared.require_stable {
         unstable = transactional::unstable_logs(call, &coordinator, name).await?;
     }
-    let (cursor, bytes) = (names::cursor_name(name), AtomicUsize::new(0));
+    let cursor = names::cursor_name(name);
+    let bytes = AtomicUsize::new(0);
     let read = |index: usize| read(call, wanted[index], &cursor, &bytes);
     let answers = partitions::each(0..wanted.len(), shared.deadline, read).await;
 

@@ -65,7 +65,7 @@ pub struct Synced {
     pub assignment: Bytes,
 }
 
-/// Who a request claims to be from.
+/// The member that a request names as its sender.
 #[derive(Clone, Copy, Debug)]
 pub struct Identity<'a> {
     pub member: &'a str,

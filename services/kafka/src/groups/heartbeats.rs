@@ -271,7 +271,11 @@ async fn look_up(call: &Call, subscription: &Subscription) -> Result<Lookup, Ref
                 let message = format!("the client may not read the topic {name:?}");
                 return Err(Refusal::new(Error::TopicAuthorizationFailed, message));
             }
-            Err(_) => lookup.is_partial = true,
+            Err(error) => {
+                let text = format!("can't look up a topic for a group; retrying: {error}");
+                call.gateway.reporter.remind(&text);
+                lookup.is_partial = true;
+            }
         }
     }
     Ok(lookup)

@@ -176,7 +176,8 @@ async fn add_offsets<'a>(
     request: &TxnOffsetCommitRequest,
     plain: &'a OffsetCommitRequest,
 ) -> Answer<BTreeMap<(&'a str, i32), Answer<()>>> {
-    let (id, name) = (request.transactional_id.as_str(), request.group_id.as_str());
+    let id = request.transactional_id.as_str();
+    let name = request.group_id.as_str();
     transactions::check_id(call, id)?;
     let (coordinator, epoch) = tenure::for_commit(call, name).await?;
     let Found { wanted, found, scope } = commit::look_up(call, plain, partitions::deadline()).await;

@@ -264,7 +264,8 @@ async fn look_up(
     let valid = &valid;
     let one = |(at, index): (usize, i32)| async move {
         valid.clone()?;
-        let (topics, topic) = (&call.gateway.topics, &request.topic_data[at]);
+        let topics = &call.gateway.topics;
+        let topic = &request.topic_data[at];
         let found = async {
             match call.version >= IDS_SINCE {
                 true => topics.partition_by_id(call, topic.topic_id, index).await,

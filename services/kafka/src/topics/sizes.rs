@@ -80,7 +80,8 @@ pub(crate) async fn describe_log_dirs(
 
 async fn list(call: &Call, selection: &Selection<'_>) -> Result<Sizes, Refusal> {
     let client = call.caller.client.with_timeout(LIST_TIMEOUT);
-    let (live, own_id) = (call.gateway.brokers.live(), call.gateway.brokers.own_id());
+    let live = call.gateway.brokers.live();
+    let own_id = call.gateway.brokers.own_id();
     let newest = Consistency::linearizable();
     let mut owners = Owners::default();
     let mut sizes = Sizes::default();

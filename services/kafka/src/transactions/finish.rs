@@ -75,7 +75,8 @@ pub fn start(
     }
     let (sender, outcome) = watch::channel(None);
     running.insert(key.clone(), outcome.clone());
-    let (gateway, entry) = (gateway.clone(), entry.clone());
+    let gateway = gateway.clone();
+    let entry = entry.clone();
     tokio::spawn(async move {
         let finished = finish(&gateway, &entry, &seen).await;
         gateway.transactions.commits.running.lock().remove(&key);
@@ -106,8 +107,13 @@ async fn attempt(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Result<Finish
     // A busy producer's leftovers are deleted along the way, so that forgetting them takes no write of its own.
     let mut deleted = Vec::new();
     let cleaning = async {
-        // The sweep repeats what fails here, and reports it.
-        let _ = leftovers::delete_all(gateway, &entry.table, &row.leftovers, &mut deleted).await;
+        let cleaned = leftovers::delete_all(gateway, &entry.table, &row.leftovers, &mut deleted);
+        if let Err(refusal) = cleaned.await {
+            let table = entry.table.name();
+            let why = refusal.message;
+            let text = format!("can't clean up after a transaction in {table}; retrying: {why}");
+            gateway.reporter.remind(&text);
+        }
         pending::<Infallible>().await
     };
     let published = tokio::select! {

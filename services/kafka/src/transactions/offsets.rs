@@ -105,7 +105,8 @@ pub(crate) async fn abort(
 ) -> Result<(), Refusal> {
     let entry = Entry::new(gateway, id)?;
     let seen = entry.read().await?;
-    let (was_open, producer) = (seen.row.is_in(State::Open, transaction), seen.row.producer);
+    let was_open = seen.row.is_in(State::Open, transaction);
+    let producer = seen.row.producer;
     let row = entry.apply(seen, |row| row.abort(transaction)).await?.row;
     if was_open && row.is_in(State::Aborted, transaction) && row.producer != producer {
         gateway.report(&format!("aborted the transaction of {id:?}: {why}"));

@@ -111,13 +111,17 @@ impl Table {
 
     /// Decodes a row of this incarnation of the table.
     pub fn decode(&self, stored: &table::Row, incarnation: u64) -> Result<Seen, Refusal> {
-        let row = Row::decode(stored.value.clone()).ok();
-        let is_valid = |row: &Row| row.producer.is_some() && State::is_valid(row.state);
-        let Some(mut row) = row.filter(is_valid) else {
-            let (offset, table) = (stored.offset, self.name());
-            let message = format!("the row at offset {offset} of {table} is not a transaction's");
-            return Err(Refusal::new(ResponseError::UnknownServerError, message));
+        let invalid = |why: &str| {
+            let offset = stored.offset;
+            let table = self.name();
+            let message =
+                format!("the row at offset {offset} of {table} is not a transaction's: {why}");
+            Refusal::new(ResponseError::UnknownServerError, message)
         };
+        let mut row = Row::decode(stored.value.clone()).map_err(|why| invalid(&why.to_string()))?;
+        if row.producer.is_none() || !State::is_valid(row.state) {
+            return Err(invalid("it has no producer, or an unknown state"));
+        }
         // A gateway that has not noticed the latest switch yet must not undo it.
         let place = Place { incarnation, term: self.term.max(row.place.term) };
         let has_moved = row.place != place;
@@ -169,7 +173,8 @@ pub struct Entry {
 impl Entry {
     pub fn new(gateway: &Gateway, id: &str) -> Result<Self, Refusal> {
         if !(1..=names::MAX_ID_BYTES).contains(&id.len()) {
-            let (limit, length) = (names::MAX_ID_BYTES, id.len());
+            let limit = names::MAX_ID_BYTES;
+            let length = id.len();
             let message = format!("a transactional id has 1 to {limit} bytes, not {length}");
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }

@@ -66,7 +66,8 @@ impl Watched {
         if row.is_at_rest() && !(has_moved && row.state() == State::Aborted) {
             return None;
         }
-        let (transaction, state) = (row.transaction(), row.state());
+        let transaction = row.transaction();
+        let state = row.state();
         let unchanged = earlier.as_ref().filter(|it| it.transaction == transaction);
         let since = unchanged.filter(|it| it.state == state).map_or(now, |it| it.since);
         let leftover = row.leftovers.into_iter().next().map(|oldest| {
@@ -185,12 +186,15 @@ impl Sweep {
             if let Some(chore) = watched.due(now, staged_bytes)
                 && !self.running.contains_key(id)
             {
-                let (gateway, turns) = (self.gateway.clone(), self.turns.clone());
-                let (entry, transaction) = (self.table.entry(id), watched.transaction);
+                let gateway = self.gateway.clone();
+                let turns = self.turns.clone();
+                let entry = self.table.entry(id);
+                let transaction = watched.transaction;
                 let task = self.chores.spawn(async move {
                     let _turn = turns.acquire().await.expect("it is never closed");
                     if let Err(refusal) = work(&gateway, &entry, chore, transaction).await {
-                        let (id, why) = (&entry.id, refusal.message);
+                        let id = &entry.id;
+                        let why = refusal.message;
                         gateway.report(&format!("can't sweep the id {id:?}; retrying: {why}"));
                     }
                 });
@@ -229,8 +233,8 @@ impl Sweep {
             self.watched.clear();
             return Ok(is_replaced);
         };
-        let (incarnation, next_offset) =
-            (scanner.header().incarnation, scanner.header().next_offset);
+        let incarnation = scanner.header().incarnation;
+        let next_offset = scanner.header().next_offset;
         self.start_offset = scanner.header().start_offset;
         while let Some(stored) = scanner.next().await? {
             let Some(id) = names::id_of(&stored.key) else { continue };

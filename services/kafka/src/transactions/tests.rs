@@ -240,7 +240,8 @@ fn event() -> impl Strategy<Value = Event> {
 
 /// `step` rises with each event, and stands for the staging log's end and for new names.
 fn apply(row: &mut Row, event: &Event, step: u64) -> Result<(), Refusal> {
-    let (current, last) = (row.producer.unwrap(), row.transaction());
+    let current = row.producer.unwrap();
+    let last = row.transaction();
     let producer = |age: i32| Producer { epoch: current.epoch - age, ..current };
     let from = |age| Sender { principal: "billing", producer: producer(age) };
     let transaction = |age| Transaction { number: last.number.wrapping_sub(age), ..last };

@@ -1,4 +1,4 @@
-//! Who may use and see a group.
+//! The permissions to use and to see a group.
 
 use std::{collections::BTreeMap, time::Duration};
 

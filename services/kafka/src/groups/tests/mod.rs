@@ -44,7 +44,7 @@ fn join(id: &str, new: bool, protocols: &[&str], metadata: &[u8]) -> Join {
     }
 }
 
-/// A user who may do everything.
+/// A user with all permissions.
 fn root() -> User<'static> {
     static RIGHTS: LazyLock<Rights> = LazyLock::new(Rights::default);
     User { principal: "root", administrator: true, rights: &RIGHTS }
