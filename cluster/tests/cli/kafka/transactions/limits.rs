@@ -10,7 +10,7 @@ use super::{
     client::{LONG_MS, Producer},
     staging_logs, start, values,
 };
-use crate::{cluster::Cluster, sites::fixture::block_on};
+use crate::{cluster::Cluster, sites::block_on};
 
 const ID: &str = "123456789";
 /// The table and the key of that id's row.

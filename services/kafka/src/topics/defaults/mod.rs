@@ -14,7 +14,8 @@ use std::{
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use quorate_client::{
-    Client, Consistency, Error, ErrorKind, LogInfo, Retention, attributes_of, topic::Change,
+    Client, Consistency, Error, ErrorKind, LogInfo, Retention, attributes_of,
+    topic::{Change, TopicError},
 };
 
 pub(super) use self::settings::{BrokerSettings, Described};
@@ -39,6 +40,8 @@ const REFRESH_EVERY: Duration = Duration::from_secs(10);
 struct Stored {
     log: LogInfo,
     settings: BrokerSettings,
+    /// Why each of the other stored settings is left out. A later release may have stored them.
+    ignored: Vec<TopicError>,
     changed_ms: u64,
 }
 
@@ -49,9 +52,9 @@ impl Stored {
         let given = attributes
             .iter()
             .filter_map(|(name, value)| Some((name.strip_prefix(SETTING)?, value.as_str())));
-        let settings = BrokerSettings::stored(given);
+        let (settings, ignored) = BrokerSettings::stored(given);
         let changed_ms = attributes.get(CHANGED_MS).and_then(|time| time.parse().ok());
-        Ok(Self { log, settings, changed_ms: changed_ms.unwrap_or(0) })
+        Ok(Self { log, settings, ignored, changed_ms: changed_ms.unwrap_or(0) })
     }
 
     /// Fails with [`ErrorKind::Conflict`] if the site's settings have changed since they were read.
@@ -178,6 +181,9 @@ async fn refresh(gateway: &Gateway) -> Result<(), Error> {
     let site = gateway.sites.client(home);
     let here = Stored::read(site).await?;
     gateway.defaults.note(here.settings.clone());
+    for why in &here.ignored {
+        gateway.reporter.remind(&format!("ignoring a stored default for topics: {why}"));
+    }
     for other in gateway.sites.away_from(home) {
         let there = match Stored::read(&other).await {
             Err(error) if error.kind() == ErrorKind::LogNotFound && here.changed_ms == 0 => {

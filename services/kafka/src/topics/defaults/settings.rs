@@ -80,13 +80,18 @@ fn parse_own((name, kind, _): &Definition, value: &str) -> Result<String, TopicE
 }
 
 impl BrokerSettings {
-    /// Leaves out what this release can't have stored.
-    pub(super) fn stored<'a, 'b>(stored: impl Iterator<Item = (&'a str, &'b str)>) -> Self {
+    /// Leaves out what this release can't have stored, and returns the reason for each such setting.
+    pub(super) fn stored<'a, 'b>(
+        stored: impl Iterator<Item = (&'a str, &'b str)>,
+    ) -> (Self, Vec<TopicError>) {
         let mut settings = Self::default();
+        let mut ignored = Vec::new();
         for (name, value) in stored {
-            settings.edit(name, &Operation::Set(value.to_owned())).unwrap_or_default();
+            if let Err(why) = settings.edit(name, &Operation::Set(value.to_owned())) {
+                ignored.push(why);
+            }
         }
-        settings
+        (settings, ignored)
     }
 
     /// The brokers' names of the given settings, and their values.
@@ -234,7 +239,8 @@ mod tests {
             value in " ?[-+]?[0-9]{0,20}|(?i:true|false)|((compact|delete| ),?){0,3}|\\PC{0,20}",
         ) {
             let settings = with(name, &value).unwrap_or_default();
-            let stored = BrokerSettings::stored(settings.iter());
+            let (stored, ignored) = BrokerSettings::stored(settings.iter());
+            assert!(ignored.is_empty(), "{ignored:?}");
             prop_assert_eq!(&stored, &settings);
             prop_assert!((1..=MAX_PARTITIONS).contains(&settings.partitions()));
             prop_assert!(settings.offsets_retention() >= Duration::from_secs(60));
