@@ -44,6 +44,7 @@ fn a_migrated_group_admits_its_application_and_a_monitor_but_no_stranger() {
     assert_eq!(monitor.member.fetch(8, None).unwrap(), [(0, 7, String::new())]);
     assert_eq!(monitor.describe().unwrap().members.len(), 1);
     assert_eq!(monitor.member.describe(6).unwrap().authorized_operations, 1 << 8);
+    assert_eq!(stranger.member.fetch(8, None), Err(GroupAuthorizationFailed));
     assert_eq!(stranger.describe().err(), Some(GroupAuthorizationFailed));
     for outsider in [&mut monitor, &mut stranger] {
         outsider.member.id = billing.member.id.clone();

@@ -114,6 +114,13 @@ fn offsets_by_id_are_those_by_name_and_never_those_of_a_successor() {
     assert_eq!(commit(&cluster, connection, &[id], 6), [(id, Err(UnknownTopicId))]);
     let successor = id_of(connection, TOPIC);
     assert_eq!(fetch(&cluster, connection, Some(&[successor])), [(successor, Ok(-1))]);
+
+    // Only the successor has the partition, so its lookup passes the cache that has resolved the id.
+    connection.create_topic("small", 1, &[]);
+    let small = id_of(connection, "small");
+    cluster.ok(&["topic", "delete", "small", "--yes"]);
+    cluster.ok(&["topic", "create", "small", "--partitions", "2"]);
+    assert_eq!(commit(&cluster, connection, &[small], 7), [(small, Err(UnknownTopicId))]);
 }
 
 #[test]

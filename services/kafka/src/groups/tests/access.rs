@@ -117,6 +117,16 @@ fn a_guest_has_to_leave_when_the_application_comes_back() {
 }
 
 #[test]
+fn a_principal_that_reads_only_some_of_the_topics_cannot_use_the_group() {
+    let mut group = Group::default();
+    let mover = principal("mover", &["read:*"]);
+    mover.commits(&mut group, "orders");
+    assert!(app().user().may_use(NAME, &group));
+    mover.commits(&mut group, "payments");
+    assert!(!app().user().may_use(NAME, &group), "it could delete the offsets of the other topic");
+}
+
+#[test]
 fn a_rule_for_the_name_takes_the_group_and_reserves_it() {
     let mut group = Group::default();
     stranger().joins(&mut group, Some("x")).unwrap();
