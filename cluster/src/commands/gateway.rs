@@ -12,6 +12,16 @@ use crate::args::GatewayArgs;
 /// Serves until it is interrupted.
 pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let runtime = Runtime::start(&args.service, args.stop_delay, output).await?;
+    let ended = serve(args, global, output, &runtime).await;
+    runtime.finish(ended).await
+}
+
+async fn serve(
+    args: &GatewayArgs,
+    global: &Global,
+    output: Output,
+    runtime: &Runtime,
+) -> Result<(), Failure> {
     let http =
         || quorate_gateway::run(&args.http, global, output, runtime.service(ServiceKind::Http));
     let Some(address) = args.kafka.address else { return http().await };

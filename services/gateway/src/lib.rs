@@ -65,7 +65,7 @@ use quorate_kit::{
     output::Output,
     service::{Probe, Service, Site},
 };
-use tokio::{net::TcpListener, sync::watch, time};
+use tokio::{sync::watch, time};
 
 pub use self::{
     args::GatewayArgs,
@@ -145,11 +145,13 @@ pub fn run<'a>(
             stopping: watch::Sender::new(false),
         });
         let cannot_listen = |why| Failure::refused(format!("can't listen on {address}: {why}"));
-        let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+        let listener = quorate_kit::listen::bind(address).map_err(cannot_listen)?;
         // It stays ready while the cluster is down: callers learn more from its errors than from a
         // load balancer without a target.
         service.set_ready(true);
-        announce(listener.local_addr().map_err(cannot_listen)?, args, global, output)?;
+        let address = listener.local_addr().map_err(cannot_listen)?;
+        service.announce(global, &address.to_string());
+        announce(address, args, global, output)?;
         tokio::select! {
             never = service.accept(listener, |stream, _| server::connection(stream, app.clone())) => {
                 match never {}

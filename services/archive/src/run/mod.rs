@@ -72,11 +72,12 @@ pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<Exit
     let service = runtime.service(ServiceKind::Archiver);
     metrics::begin(&service, timing);
     // A round exists only once it is committed, so the archiver can stop at any moment.
-    tokio::select! {
+    let ended = tokio::select! {
         biased;
         () = service.stopping() => Ok(Exit::Ok),
         failure = keep_serving(args, timing, global, output, &service) => Err(failure),
-    }
+    };
+    runtime.finish(ended).await
 }
 
 /// Returns only after a failure that waiting can't fix.
@@ -93,6 +94,7 @@ async fn keep_serving(
     };
     service.wait_for_credentials(global, Site::Own).await;
     service.watch_cluster(global, Site::Own);
+    service.announce(global, store.location());
     let serving = async {
         loop {
             if let Some(failure) = serve(args, timing, &store, global, output, service).await {

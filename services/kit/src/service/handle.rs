@@ -99,6 +99,10 @@ impl Service {
         self.0.kind
     }
 
+    pub(super) fn process(&self) -> &Process {
+        &self.0.process
+    }
+
     /// The metrics of the process.
     #[must_use]
     pub fn metrics(&self) -> &Metrics {

@@ -12,6 +12,7 @@
 //! | `credentials` | the periodic check of the credentials and of the cluster |
 //! | `logging`, `repeats` | the `tracing` subscriber; leaving out repeated lines |
 //! | `table`, `metrics` | how metrics are declared; their values and the text of a scrape |
+//! | `presence` | the entry on the status page |
 //! | `endpoint` | `/metrics`, `/livez` and `/readyz` |
 
 mod args;
@@ -21,6 +22,7 @@ mod endpoint;
 mod handle;
 pub(crate) mod logging;
 mod metrics;
+mod presence;
 mod repeats;
 mod runtime;
 mod step;

@@ -3,8 +3,8 @@
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use quorate_client::Presence;
 use tokio::{
-    net::TcpListener,
     signal::unix::{SignalKind, signal},
     sync::watch,
 };
@@ -33,6 +33,8 @@ pub(super) struct Process {
     pub phase: watch::Sender<Phase>,
     /// The process serves metrics.
     pub is_monitored: bool,
+    /// The entries of its services on the status page.
+    pub presences: Mutex<Vec<Presence>>,
 }
 
 impl Runtime {
@@ -59,7 +61,7 @@ impl Runtime {
                 Failure::refused(format!("can't listen on {address}: {why}"))
                     .advise("give each service its own address in --metrics")
             };
-            let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+            let listener = crate::listen::bind(address).map_err(cannot_listen)?;
             let address = listener.local_addr().map_err(cannot_listen)?;
             tracing::info!("serving metrics and probes on http://{address}");
             tokio::spawn(endpoint::serve(listener, runtime.clone()));
@@ -84,7 +86,13 @@ impl Runtime {
 
     fn new(output: Output, is_monitored: bool) -> Self {
         let phase = watch::Sender::new(Phase::Running);
-        let process = Process { output, metrics: Metrics::default(), phase, is_monitored };
+        let process = Process {
+            output,
+            metrics: Metrics::default(),
+            phase,
+            is_monitored,
+            presences: Mutex::default(),
+        };
         Self { process: Arc::new(process), services: Arc::default() }
     }
 

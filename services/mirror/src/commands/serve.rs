@@ -28,7 +28,16 @@ const UNPOISONED: &str = "the meter doesn't panic";
 
 pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let runtime = Runtime::start(&args.service, Duration::ZERO, output).await?;
-    let service = runtime.service(ServiceKind::Mirror);
+    let ended = serve(args, global, output, runtime.service(ServiceKind::Mirror)).await;
+    runtime.finish(ended).await
+}
+
+async fn serve(
+    args: &RunArgs,
+    global: &Global,
+    output: Output,
+    service: Service,
+) -> Result<(), Failure> {
     let sites = tokio::select! {
         sites = connect(args, global, &service) => sites?,
         () = service.stopping() => return Ok(()),
@@ -71,6 +80,8 @@ async fn connect(args: &RunArgs, global: &Global, service: &Service) -> Result<S
     );
     service.watch_cluster(global, Site::Own);
     service.watch_cluster(&other, Site::Other);
+    service.announce(global, &args.link.name);
+    service.announce(&other, &args.link.name);
     // The runner reports each problem once, so its clients don't explain their waits.
     let client = |global: &Global| sdk::listening_client(global, |_| {});
     Sites::with_clients(&args.link.name, &args.link.from, global, &other, client)
