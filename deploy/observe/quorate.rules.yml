@@ -1,7 +1,8 @@
 # Alerts for Quorate; docs/monitoring.md says how to load them.
 #
-# They expect a scrape every 15 seconds, the job name `quorate`, and a label `cluster` on each target if
-# there is more than one cluster. Groups of different clusters would otherwise be taken for one.
+# They expect a scrape every 15 seconds, the job names `quorate` for nodes and `quorate-services` for services,
+# and a label `cluster` on each target if there is more than one cluster. Groups of different clusters would
+# otherwise be taken for one.
 #
 # severity: `page`, somebody has to act now; `warn`, somebody has to act within days; `info`, good to know.
 groups:
@@ -438,6 +439,315 @@ groups:
             Its logs have no mirror, and the other site may still accept appends. When that site is reachable, run
             `quorate --profile FILE --no-env mirror rejoin LINK --from OTHER_PROFILE --save-lost DIR` with the
             profile of the cluster {{ $labels.cluster }}. See docs/sites.md#failures.
+
+  - name: quorate-services
+    interval: 15s
+    rules:
+      # A scrape of a process that has exited fails at once. One of a process that hangs waits for its
+      # timeout. The first part finds the kind of the service, if it has answered within a day.
+      - alert: QuorateServiceDown
+        expr: |
+          (
+            max by (cluster, instance, service) (max_over_time(quorate_service_info[1d]))
+              or on (cluster, instance)
+            max by (cluster, instance) (up{job="quorate-services"} + 1)
+          )
+            and on (cluster, instance)
+          (
+            up{job="quorate-services"} == 0
+              unless
+            max_over_time(scrape_duration_seconds{job="quorate-services"}[45s]) > 0.9
+          )
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} is down
+          description: >-
+            Its process has exited, or doesn't listen at this address. The last lines of its log say why.
+            Start it again, and check that it has `--metrics`. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceHangs
+        expr: |
+          (
+            max by (cluster, instance, service) (max_over_time(quorate_service_info[1d]))
+              or on (cluster, instance)
+            max by (cluster, instance) (up{job="quorate-services"} + 1)
+          )
+            and on (cluster, instance)
+          (
+            up{job="quorate-services"} == 0
+              and
+            max_over_time(scrape_duration_seconds{job="quorate-services"}[45s]) > 0.9
+          )
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} hangs
+          description: >-
+            Scrapes time out, so the process is frozen or starved of processors or memory, or its machine is
+            off or cut off. Check the machine, and restart the service. See
+            docs/monitoring.md#when-a-service-fails.
+
+      # With service discovery, a deleted pod is no target that could be down.
+      - alert: QuorateServiceGone
+        expr: |
+          max by (cluster, service) (
+            max_over_time(quorate_service_info[1h]) unless on (cluster, instance) up{job="quorate-services"}
+          )
+            unless
+          max by (cluster, service) (quorate_service_info)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The last {{ $labels.service }} service has disappeared from the targets
+          description: >-
+            Its pod was deleted or can't be scheduled; `kubectl describe` on its deployment or stateful set
+            says why. If it was removed on purpose, this alert ends after an hour. See
+            docs/monitoring.md#when-a-service-fails.
+
+      # If the service knows the cause, the alert for that cause fires instead. The same holds for the next
+      # rule.
+      - alert: QuorateServiceStalled
+        expr: |
+          (
+            time() - quorate_service_last_progress_timestamp_seconds{service!="archiver"} > 60
+              or
+            time() - quorate_service_last_progress_timestamp_seconds{service="archiver"}
+              > on (cluster, instance) group_left ()
+            60 + 2 * quorate_archiver_interval_seconds
+          )
+            unless on (cluster, instance, service)
+          quorate_service_problem == 1
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The {{ $labels.service }} service at {{ $labels.instance }} has made no progress for {{ $value |
+            humanizeDuration }}
+          description: >-
+            It runs and reports no failure, so it waits for something that neither answers nor fails, such as
+            a disk or a store. Its log shows what it did last. Check that, and restart the service. A wrong
+            clock on its machine has the same effect. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceNotReady
+        expr: |
+          quorate_service_ready == 0
+            unless on (cluster, instance, service)
+          quorate_service_problem == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} is not ready
+          description: >-
+            It has not finished starting or stopping, or it is a Kafka gateway without its lease. Load
+            balancers send it no clients. Its log says what it waits for. See
+            docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceCredentialFile
+        expr: quorate_service_problem{cause="credential_file"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} can't use a file with its credentials
+          description: >-
+            A file with a token, a certificate, a key or the bucket's keys is missing, unreadable or invalid.
+            The service's log names it. Replace the file; the service reads it again automatically. See
+            docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceCertificateExpired
+        expr: quorate_service_problem{cause="certificate_expired"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} has an expired certificate
+          description: >-
+            The service's log names the file. Issue a new certificate with `quorate cert client`, and replace
+            the certificate and its key; the service reads them again automatically. See
+            docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceCredentialsRefused
+        expr: quorate_service_problem{cause=~"cluster_credentials|other_site_credentials"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The {{ $labels.service }} service at {{ $labels.instance }} has a token or certificate that is
+            refused ({{ $labels.cause }})
+          description: >-
+            It has expired, was revoked, or belongs to another cluster. At the site that refuses it, create a
+            token with `quorate access token` or a certificate with `quorate cert client`, and replace the
+            file; the service reads it again automatically. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceLacksPermission
+        expr: quorate_service_problem{cause=~"cluster_permissions|other_site_permissions"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} lacks a permission ({{ $labels.cause }})
+          description: >-
+            The service's log names its principal and the action. Allow that action with `quorate access`; the
+            service continues automatically. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceClusterUnreachable
+        expr: quorate_service_problem{cause="cluster_unreachable"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} can't reach the cluster
+          description: >-
+            The cluster, or a Raft group that the service needs, doesn't answer in time. If `quorate status`
+            shows a problem, fix that first. Otherwise check the network from the service's machine, its
+            `--endpoints` and its `--ca`. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceOtherSiteUnreachable
+        expr: quorate_service_problem{cause="other_site_unreachable"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} can't reach the other site
+          description: >-
+            That site, or a Raft group of it, doesn't answer in time. Run `quorate status` there, and check
+            the network between the sites and the addresses in that site's profile. See
+            docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateStoreCredentialsRefused
+        expr: quorate_service_problem{cause="store_credentials"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} is refused by the archive's store
+          description: >-
+            Nothing is archived. The keys have expired or were revoked, or they don't allow access to the
+            bucket or the directory. Put valid keys into the credentials file, which the archiver reads again
+            automatically, or correct the permissions. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateStoreUnreachable
+        expr: quorate_service_problem{cause="store_unreachable"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} can't reach the archive's store
+          description: >-
+            Nothing is archived. The store doesn't answer in time, or fails requests; the archiver's log has
+            the error. Check the store and the network. The archiver continues automatically. See
+            docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateStoreFull
+        expr: quorate_service_problem{cause="store_full"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} has found the archive's store full
+          description: >-
+            Nothing is archived. Add disk space or raise the quota, and don't delete the archive's objects by
+            hand. The archiver continues automatically. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceFoundDamage
+        expr: quorate_service_problem{cause="damage"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} has found damaged data
+          description: >-
+            The service's log names the data. `quorate status` shows damage in the cluster, and `quorate
+            archive verify` shows damage in an archive. See docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceFailing
+        expr: quorate_service_problem{cause="other"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The {{ $labels.service }} service at {{ $labels.instance }} keeps failing
+          description: >-
+            The failure has none of the causes that the other alerts name. The service's log describes it. See
+            docs/monitoring.md#when-a-service-fails.
+
+      - alert: QuorateServiceCredentialExpires
+        expr: quorate_service_credential_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: >-
+            The {{ $labels.credential }} of the {{ $labels.service }} service at {{ $labels.instance }}
+            expires in {{ $value | humanizeDuration }}
+          description: >-
+            After that, its connections fail. Renew it and replace the files; the service reads them again
+            automatically. See docs/security.md#renewing.
+
+      - alert: QuorateServiceCredentialExpiresNow
+        expr: quorate_service_credential_expiry_timestamp_seconds - time() < 2 * 86400
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The {{ $labels.credential }} of the {{ $labels.service }} service at {{ $labels.instance }}
+            expires within two days
+          description: >-
+            After that, its connections fail. Renew it now and replace the files; the service reads them again
+            automatically. See docs/security.md#renewing.
+
+      - alert: QuorateServiceRestarts
+        expr: changes(quorate_service_start_timestamp_seconds[30m]) > 2
+        labels: {severity: warn}
+        annotations:
+          summary: >-
+            The {{ $labels.service }} service at {{ $labels.instance }} has restarted {{ $value }} times in
+            half an hour
+          description: >-
+            It keeps exiting, and its supervisor starts it again. The last line before each exit in its log
+            says why. If there is none, check its limit on memory. See
+            docs/monitoring.md#when-a-service-fails.
+
+  - name: quorate-consumers
+    interval: 15s
+    rules:
+      # The gateway that reports lag can change, so the rule leaves out the instance. The age keeps it quiet
+      # for a group that commits every few seconds, and for one that is only new.
+      - alert: QuorateConsumerLagGrowing
+        expr: |
+          max by (cluster, consumer_group, topic) (quorate_kafka_consumer_lag_records)
+            > max by (cluster, consumer_group, topic) (quorate_kafka_consumer_lag_records offset 10m)
+            and
+          max by (cluster, consumer_group, topic) (quorate_kafka_consumer_lag_seconds) > 300
+        for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: >-
+            The Kafka group {{ $labels.consumer_group }} is {{ $value | humanize }} records behind in
+            {{ $labels.topic }}, and falling further behind
+          description: >-
+            Its consumers have stopped, are stuck at a record, or are too slow. `quorate topic lag
+            {{ $labels.topic }}` shows the lag. Start or add consumers, or delete the group if it is retired.
+            See docs/lag.md#when-lag-grows.
+
+      # This covers Kafka's groups too. It waits longer than the rule above, which names them.
+      - alert: QuorateCursorLagGrowing
+        expr: |
+          max by (cluster, group) (quorate_cursor_lag_records)
+            > max by (cluster, group) (quorate_cursor_lag_records offset 10m)
+            and
+          max by (cluster, group) (quorate_cursor_lag_seconds) > 900
+        for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: >-
+            A cursor in Raft group {{ $labels.group }} is {{ $value | humanize }} records behind, and falling
+            further behind
+          description: >-
+            Its workers or consumers have stopped, or are too slow. `quorate cursor list LOG` and the console
+            show the cursors. Start or add workers, or delete the cursor if it is retired. See
+            docs/lag.md#when-lag-grows.
+
+      - alert: QuorateConsumerLagIncomplete
+        expr: max by (cluster, reason) (quorate_kafka_consumer_lag_incomplete) == 1
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: The lag of some Kafka groups is missing or old ({{ $labels.reason }})
+          description: >-
+            For `permission`, allow the gateway's principal `view:*`. For `unavailable`, `quorate status`
+            shows which Raft group is down. For `limit`, delete retired groups and topics. See
+            docs/lag.md#limits.
 
   - name: quorate-access
     interval: 15s

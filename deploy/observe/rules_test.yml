@@ -290,6 +290,200 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateSlowSyncs",alertstate="firing",instance="a",severity="warn"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing",instance="b"}', eval_time: 25m}
 
+  - name: a killed service is down, a frozen one hangs, and a restart is quiet
+    interval: 15s
+    input_series:
+      - {series: 'up{job="quorate-services",instance="a"}', values: '1x7 0x33'}
+      - {series: 'scrape_duration_seconds{job="quorate-services",instance="a"}', values: '0.001x40'}
+      - {series: 'quorate_service_info{instance="a",service="kafka"}', values: '1x7 stale'}
+      - {series: 'up{job="quorate-services",instance="b"}', values: '1x7 0x33'}
+      - {series: 'scrape_duration_seconds{job="quorate-services",instance="b"}', values: '0.001x7 10x33'}
+      - {series: 'quorate_service_info{instance="b",service="mirror"}', values: '1x7 stale'}
+      - {series: 'up{job="quorate-services",instance="never"}', values: '0x40'}
+      - {series: 'scrape_duration_seconds{job="quorate-services",instance="never"}', values: '0.001x40'}
+      - {series: 'up{job="quorate-services",instance="restarted"}', values: '1x7 0x2 1x30'}
+      - {series: 'scrape_duration_seconds{job="quorate-services",instance="restarted"}', values: '0.001x40'}
+      - {series: 'quorate_service_info{instance="restarted",service="http"}', values: '1x7 stale _x2 1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m45s
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceDown",alertstate="firing",instance="never",severity="page"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceDown",alertstate="firing",instance="never",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceDown",alertstate="firing",instance="a",service="kafka",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceHangs",alertstate="firing",instance="b",service="mirror",severity="page"}', value: 1}
+
+  - name: the only archiver leaves the targets, and one of two gateways does
+    interval: 15s
+    input_series:
+      - {series: 'up{job="quorate-services",instance="a"}', values: '1x7 stale'}
+      - {series: 'quorate_service_info{instance="a",service="archiver"}', values: '1x7 stale'}
+      - {series: 'up{job="quorate-services",instance="b"}', values: '1x7 stale'}
+      - {series: 'quorate_service_info{instance="b",service="kafka"}', values: '1x7 stale'}
+      - {series: 'up{job="quorate-services",instance="c"}', values: '1x280'}
+      - {series: 'quorate_service_info{instance="c",service="kafka"}', values: '1x280'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceGone",alertstate="firing",service="archiver",severity="page"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 65m
+        exp_samples: []
+
+  - name: a service without progress or readiness is reported, unless it names a cause
+    interval: 15s
+    input_series:
+      - {series: 'quorate_service_last_progress_timestamp_seconds{instance="a",service="mirror"}', values: '0+15x8 120x60'}
+      - {series: 'quorate_service_last_progress_timestamp_seconds{instance="b",service="archiver"}', values: '0x70'}
+      - {series: 'quorate_archiver_interval_seconds{instance="b"}', values: '300x70'}
+      - {series: 'quorate_service_last_progress_timestamp_seconds{instance="c",service="kafka"}', values: '0x70'}
+      - {series: 'quorate_service_ready{instance="c",service="kafka"}', values: '0x70'}
+      - {series: 'quorate_service_problem{instance="c",service="kafka",cause="cluster_unreachable"}', values: '1x70'}
+      - {series: 'quorate_service_last_progress_timestamp_seconds{instance="d",service="kafka"}', values: '0+15x70'}
+      - {series: 'quorate_service_ready{instance="d",service="kafka"}', values: '1x11 0x58'}
+      - {series: 'quorate_service_problem{instance="d",service="kafka",cause="other"}', values: '0x70'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceClusterUnreachable",alertstate="firing",instance="c",service="kafka",cause="cluster_unreachable",severity="page"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceClusterUnreachable",alertstate="firing",instance="c",service="kafka",cause="cluster_unreachable",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceStalled",alertstate="firing",instance="a",service="mirror",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceNotReady",alertstate="firing",instance="d",service="kafka",severity="page"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceClusterUnreachable",alertstate="firing",instance="c",service="kafka",cause="cluster_unreachable",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceStalled",alertstate="firing",instance="a",service="mirror",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceNotReady",alertstate="firing",instance="d",service="kafka",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceStalled",alertstate="firing",instance="b",service="archiver",severity="page"}', value: 1}
+
+  - name: each cause has one alert, after a minute
+    interval: 15s
+    input_series:
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="credential_file"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="certificate_expired"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="cluster_credentials"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="other_site_credentials"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="cluster_permissions"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="other_site_permissions"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="cluster_unreachable"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="other_site_unreachable"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="store_credentials"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="store_unreachable"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="store_full"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="damage"}', values: '0x3 1x8 0x4'}
+      - {series: 'quorate_service_problem{instance="a",service="archiver",cause="other"}', values: '0x3 1x8 0x4'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1m45s
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceCredentialFile",alertstate="firing",instance="a",service="archiver",cause="credential_file",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceCertificateExpired",alertstate="firing",instance="a",service="archiver",cause="certificate_expired",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceCredentialsRefused",alertstate="firing",instance="a",service="archiver",cause="cluster_credentials",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceCredentialsRefused",alertstate="firing",instance="a",service="archiver",cause="other_site_credentials",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceLacksPermission",alertstate="firing",instance="a",service="archiver",cause="cluster_permissions",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceLacksPermission",alertstate="firing",instance="a",service="archiver",cause="other_site_permissions",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceClusterUnreachable",alertstate="firing",instance="a",service="archiver",cause="cluster_unreachable",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceOtherSiteUnreachable",alertstate="firing",instance="a",service="archiver",cause="other_site_unreachable",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateStoreCredentialsRefused",alertstate="firing",instance="a",service="archiver",cause="store_credentials",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateStoreUnreachable",alertstate="firing",instance="a",service="archiver",cause="store_unreachable",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateStoreFull",alertstate="firing",instance="a",service="archiver",cause="store_full",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceFoundDamage",alertstate="firing",instance="a",service="archiver",cause="damage",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceFailing",alertstate="firing",instance="a",service="archiver",cause="other",severity="page"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m30s
+        exp_samples: []
+
+  - name: certificates of services expire in 15 days, 13 days and one day
+    interval: 15s
+    input_series:
+      - {series: 'quorate_service_credential_expiry_timestamp_seconds{instance="a",service="http",credential="certificate"}', values: '1296000x10'}
+      - {series: 'quorate_service_credential_expiry_timestamp_seconds{instance="b",service="http",credential="certificate"}', values: '1123200x10'}
+      - {series: 'quorate_service_credential_expiry_timestamp_seconds{instance="c",service="http",credential="certificate"}', values: '86400x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceCredentialExpires",alertstate="firing",instance="b",service="http",credential="certificate",severity="warn"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceCredentialExpires",alertstate="firing",instance="c",service="http",credential="certificate",severity="warn"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateServiceCredentialExpiresNow",alertstate="firing",instance="c",service="http",credential="certificate",severity="page"}', value: 1}
+
+  - name: a service restarts three times
+    interval: 15s
+    input_series:
+      - {series: 'quorate_service_start_timestamp_seconds{instance="a",service="mirror"}', values: '0x3 60x3 120x3 180x3'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m45s
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateServiceRestarts",alertstate="firing",instance="a",service="mirror",severity="warn"}', value: 1}
+
+  - name: a stopped Kafka group is reported across a change of gateways, and busy, recovering and idle ones are not
+    interval: 15s
+    input_series:
+      - {series: 'quorate_kafka_consumer_lag_records{instance="a",consumer_group="stopped",topic="orders"}', values: '0+10x29 stale'}
+      - {series: 'quorate_kafka_consumer_lag_seconds{instance="a",consumer_group="stopped",topic="orders"}', values: '0+15x29 stale'}
+      - {series: 'quorate_kafka_consumer_lag_records{instance="b",consumer_group="stopped",topic="orders"}', values: '_x30 300+10x50'}
+      - {series: 'quorate_kafka_consumer_lag_seconds{instance="b",consumer_group="stopped",topic="orders"}', values: '_x30 450+15x50'}
+      - {series: 'quorate_kafka_consumer_lag_records{instance="b",consumer_group="busy",topic="orders"}', values: '0+10x80'}
+      - {series: 'quorate_kafka_consumer_lag_seconds{instance="b",consumer_group="busy",topic="orders"}', values: '5x80'}
+      - {series: 'quorate_kafka_consumer_lag_records{instance="b",consumer_group="recovering",topic="orders"}', values: '9000-10x80'}
+      - {series: 'quorate_kafka_consumer_lag_seconds{instance="b",consumer_group="recovering",topic="orders"}', values: '3600x80'}
+      - {series: 'quorate_kafka_consumer_lag_records{instance="b",consumer_group="idle",topic="orders"}', values: '50x80'}
+      - {series: 'quorate_kafka_consumer_lag_seconds{instance="b",consumer_group="idle",topic="orders"}', values: '3600+15x80'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateConsumerLagGrowing",alertstate="firing",consumer_group="stopped",topic="orders",severity="warn"}', value: 1}
+
+  - name: the workers of a cursor stop
+    interval: 15s
+    input_series:
+      - {series: 'quorate_cursor_lag_records{instance="a",group="0"}', values: '0+10x80'}
+      - {series: 'quorate_cursor_lag_seconds{instance="a",group="0"}', values: '0+15x80'}
+      - {series: 'quorate_cursor_lag_records{instance="a",group="1"}', values: '0+10x80'}
+      - {series: 'quorate_cursor_lag_seconds{instance="a",group="1"}', values: '2x80'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 17m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateCursorLagGrowing",alertstate="firing",group="0",severity="warn"}', value: 1}
+
+  - name: a gateway may not view all topics
+    interval: 15s
+    input_series:
+      - {series: 'quorate_kafka_consumer_lag_incomplete{instance="a",reason="permission"}', values: '1x130'}
+      - {series: 'quorate_kafka_consumer_lag_incomplete{instance="a",reason="limit"}', values: '0x130'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 29m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 31m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateConsumerLagIncomplete",alertstate="firing",reason="permission",severity="info"}', value: 1}
+
   - name: one replica can't keep up, another one is a moment behind
     interval: 15s
     input_series:

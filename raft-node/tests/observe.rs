@@ -1,5 +1,5 @@
-//! The alert rules and the Grafana board in `deploy/observe/` ask only for what a node reports: a
-//! misspelled metric, label or value has no series, so its alert would stay silent.
+//! The alert rules and the Grafana board in `deploy/observe/` ask only for what a node or a service
+//! reports: a misspelled metric, label or value has no series, so its alert would stay silent.
 //!
 //! `ci/observe/check.sh` tests when the alerts fire.
 
@@ -12,9 +12,11 @@ const RULES: &str = include_str!("../../deploy/observe/quorate.rules.yml");
 const RULES_TEST: &str = include_str!("../../deploy/observe/rules_test.yml");
 const BOARD: &str = include_str!("../../deploy/observe/grafana.json");
 const PAGE: &str = include_str!("../../docs/reference/alerts.md");
+/// Generated from the tables of the services, on which the node can't depend.
+const SERVICES_PAGE: &str = include_str!("../../docs/reference/service-metrics.md");
 
 /// Made by Prometheus itself.
-const OF_PROMETHEUS: [&str; 2] = ["up", "ALERTS"];
+const OF_PROMETHEUS: [&str; 3] = ["up", "scrape_duration_seconds", "ALERTS"];
 
 /// Labels of the targets, which the configuration of Prometheus gives.
 const OF_TARGETS: [&str; 3] = ["cluster", "instance", "job"];
@@ -30,9 +32,10 @@ const SOURCES: [&str; 3] = [
 const LISTS: [&str; 4] = ["by", "on", "group_left", "group_right"];
 
 /// The other words of PromQL that are used. Any further word has to be a metric.
-const WORDS: [&str; 18] = [
+const WORDS: &[&str] = &[
     "and",
     "avg",
+    "changes",
     "count",
     "floor",
     "histogram_quantile",
@@ -47,6 +50,8 @@ const WORDS: [&str; 18] = [
     "rate",
     "resets",
     "sum",
+    "time",
+    "topk",
     "unless",
     "vector",
 ];
@@ -134,7 +139,7 @@ impl<'a> Asked<'a> {
             if !own.contains(label) {
                 unknown.push(format!("the label {label} of {metric}"));
             }
-            let missing = value.split('|').filter(|value| !has_value(metric, value));
+            let missing = value.split('|').filter(|value| !has_value(metric, label, value));
             unknown.extend(missing.map(|value| format!("{label}=\"{value}\" of {metric}")));
         }
         unknown
@@ -145,28 +150,69 @@ fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
+/// A metric of the node or of a service.
+struct Metric {
+    name: String,
+    is_histogram: bool,
+    labels: Vec<&'static str>,
+    help: &'static str,
+}
+
+/// The cells of each table row on the services' page that begins with a name.
+fn service_rows() -> impl Iterator<Item = Vec<&'static str>> {
+    let rows = SERVICES_PAGE.lines().filter(|line| line.starts_with("| `"));
+    rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect())
+}
+
+fn metrics() -> impl Iterator<Item = Metric> {
+    let of_node = Name::ALL.iter().map(|name| name.declared()).map(|declared| Metric {
+        name: declared.name().as_str().to_owned(),
+        is_histogram: declared.kind.name() == "histogram",
+        labels: declared.labels.to_vec(),
+        help: declared.help,
+    });
+    let of_services = service_rows().filter_map(|row| {
+        let [name, kind, labels, help] = row[..] else { return None };
+        Some(Metric {
+            name: name.trim_matches('`').to_owned(),
+            is_histogram: kind == "histogram",
+            labels: labels.split_whitespace().map(|label| label.trim_matches('`')).collect(),
+            help,
+        })
+    });
+    of_node.chain(of_services)
+}
+
+/// The values of the services' label `cause`.
+fn causes() -> impl Iterator<Item = &'static str> {
+    service_rows().filter(|row| row.len() == 2).map(|row| row[0].trim_matches('`'))
+}
+
 /// The metric with a series of this name, and the suffix that only the series has.
-fn declared(series: &str) -> Option<(Name, &str)> {
-    Name::ALL.iter().find_map(|name| {
-        let suffix = series.strip_prefix(name.declared().name().as_str())?;
-        let suffixes: &[&str] = match name.declared().kind.name() {
-            "histogram" => &["_bucket", "_sum", "_count"],
-            _ => &[""],
-        };
-        suffixes.contains(&suffix).then_some((*name, suffix))
+fn declared(series: &str) -> Option<(Metric, &str)> {
+    metrics().find_map(|metric| {
+        let suffix = series.strip_prefix(metric.name.as_str())?;
+        let suffixes: &[&str] =
+            if metric.is_histogram { &["_bucket", "_sum", "_count"] } else { &[""] };
+        suffixes.contains(&suffix).then_some((metric, suffix))
     })
 }
 
-/// The labels of a series; `None` if no node has it.
+/// The labels of a series; `None` if nothing reports it.
 fn labels(series: &str) -> Option<Vec<&'static str>> {
-    let (name, suffix) = declared(series)?;
+    let (metric, suffix) = declared(series)?;
     let bucket = (suffix == "_bucket").then_some("le");
-    Some(name.declared().labels.iter().copied().chain(bucket).collect())
+    Some(metric.labels.into_iter().chain(bucket).collect())
 }
 
 /// Whether a label of the series can have this value.
-fn has_value(series: &str, value: &str) -> bool {
-    let help = declared(series).map_or("", |(name, _)| name.declared().help);
+fn has_value(series: &str, label: &str, value: &str) -> bool {
+    if label == "cause" && series.starts_with("quorate_service_") {
+        return causes().any(|cause| cause == value);
+    }
+    // This metric's help lists the kinds of services.
+    let series = if label == "service" { "quorate_service_info" } else { series };
+    let help = declared(series).map_or("", |(metric, _)| metric.help);
     help.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == value)
         || SOURCES.iter().any(|source| source.contains(&format!("\"{value}\"")))
 }
@@ -247,6 +293,8 @@ fn what_no_node_reports_is_found() {
         (r#"max by (group) (quorate_raft_role{role="leader"}) == 0"#, ""),
         ("rate(quorate_append_duration_seconds_bucket[5m]) offset 1m", ""),
         (r#"quorate_plaintext_accepted{port=~"client|peer"} > 2 * 86400"#, ""),
+        (r#"quorate_service_problem{service="kafka", cause="store_full"}"#, ""),
+        (r#"quorate_service_problem{cause="full"}"#, "cause=\"full\" of quorate_service_problem"),
         ("quorate_raft_rol == 0", "the metric quorate_raft_rol"),
         ("quorate_append_duration_seconds > 1", "the metric quorate_append_duration_seconds"),
         ("summ(up)", "the metric summ"),
@@ -263,6 +311,24 @@ fn what_no_node_reports_is_found() {
     ] {
         assert_eq!(unknown(expression), want, "{expression}");
     }
+}
+
+#[test]
+fn each_cause_that_a_service_reports_has_one_alert() {
+    let mut covered = Vec::new();
+    for (_, alert) in alerts() {
+        let matchers = Asked::by(field(alert, "expr")).matchers;
+        for (metric, label, value) in matchers {
+            if metric == "quorate_service_problem" && label == "cause" {
+                covered.extend(value.split('|'));
+            }
+        }
+    }
+    let mut causes: Vec<_> = causes().collect();
+    assert!(causes.len() > 10, "the page is not parsed correctly: {causes:?}");
+    causes.sort_unstable();
+    covered.sort_unstable();
+    assert_eq!(covered, causes);
 }
 
 /// The anchors of a page's headings.

@@ -27,8 +27,8 @@ async fn serve(
     let Some(address) = args.kafka.address else { return http().await };
     quorate_gateway::check_exposure(address, &args.http, global)?;
     let service = runtime.service(ServiceKind::Kafka);
-    service.set_ready(true);
-    let kafka = quorate_kafka::run(address, &args.kafka, args.http.require_token, global, output);
+    let kafka =
+        quorate_kafka::run(address, &args.kafka, args.http.require_token, global, output, service);
     match args.http.listen {
         Some(_) => tokio::try_join!(http(), kafka).map(drop),
         None => kafka.await,

@@ -4,14 +4,15 @@ use std::{net::SocketAddr, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_client::{Client, Level};
+use quorate_kit::service::Service;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
     brokers::{Brokers, Health},
     fetch::Fetcher,
     groups::Groups,
+    metrics::Traffic,
     produce::Producers,
-    report::Reporter,
     security::{Callers, Rights},
     sites::Sites,
     topics::{Announced, Defaults, Topics, Upgrades},
@@ -29,7 +30,8 @@ pub(crate) struct Gateway {
     pub sites: Sites,
     /// The level at which a mirror's copies are read.
     pub mirror_level: Level,
-    pub reporter: Reporter,
+    pub service: Service,
+    pub traffic: Traffic,
     pub callers: Callers,
     pub brokers: Brokers,
     pub health: Health,
@@ -52,7 +54,7 @@ impl Gateway {
 
     /// Tells the operator about a problem that no client is told about.
     pub fn report(&self, text: &str) {
-        self.reporter.report(text);
+        self.service.report(text);
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::{
 use crate::{
     call::{Call, Caller, Gateway},
     dispatch::{self, Answer},
+    metrics::Arrival,
     produce::Pipeline,
     security::{self, Authenticated},
     transactions,
@@ -48,6 +49,7 @@ pub(crate) struct Peer {
 }
 
 struct Unanswered {
+    arrival: Arrival,
     answer: Answer,
     /// Memory that is released after the answer is written.
     held: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
@@ -119,7 +121,9 @@ impl Requests<'_> {
                     frame = Frame::read(input, budget, MAX_FRAME_BYTES, MAX_IDLE) => frame?,
                 },
             };
+            let frame_bytes = size_of::<u32>() + bytes.len();
             let request = Request::check(bytes)?;
+            let arrival = self.shared.gateway.traffic.count_request(request.key, frame_bytes);
             share.grow(budget, request.decoded_bytes).await;
             let held = Arc::new(Mutex::new(share.permits));
             let call = Call {
@@ -148,7 +152,7 @@ impl Requests<'_> {
                 _ => dispatch::other(call, request)?,
             };
             let (written, is_written) = oneshot::channel();
-            slot.send(Unanswered { answer, held, written });
+            slot.send(Unanswered { arrival, answer, held, written });
             if matches!(key, ApiKey::Produce | ApiKey::ListOffsets) {
                 previous_written = Some(is_written);
             } else {
@@ -171,8 +175,11 @@ async fn write_answers(
     mut unanswered: mpsc::Receiver<Unanswered>,
     gateway: &Gateway,
 ) -> Result<(), Closed> {
-    while let Some(Unanswered { answer, held, written }) = unanswered.recv().await {
-        answer.await?.send(output, || gateway.fetcher.is_short_of_memory()).await?;
+    while let Some(Unanswered { arrival, answer, held, written }) = unanswered.recv().await {
+        let answer = answer.await?;
+        let bytes = answer.pieces.iter().map(Bytes::len).sum();
+        answer.send(output, || gateway.fetcher.is_short_of_memory()).await?;
+        gateway.traffic.count_answer(arrival, bytes);
         drop((held, written));
     }
     Ok(())

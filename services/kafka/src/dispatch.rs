@@ -25,9 +25,11 @@ pub(crate) async fn produce(
     let (client_id, message) = request.decode::<ProduceRequest>()?;
     let (reply, is_answered) = (request.reply(), message.acks != 0);
     drop(request);
+    let gateway = call.gateway.clone();
     let appended = pipeline.submit(Call { client_id, ..call }, message).await;
     Ok(Box::pin(async move {
         let answer = appended.await;
+        gateway.traffic.count_error(ApiKey::Produce, &answer);
         match is_answered {
             true => reply.encode(&answer).map(Outgoing::from),
             false => check_unanswered(&answer).map(|()| Outgoing::from(Bytes::new())),
@@ -54,17 +56,21 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
     if request.key == ApiKey::Metadata {
         let ((client_id, message), reply) = (request.decode()?, request.reply());
         return Ok(Box::pin(async move {
+            let call = Call { client_id, ..call };
             // It has no error that clients accept for the whole request, and an empty list would mean that all topics are gone.
-            let answer = topics::metadata(&Call { client_id, ..call }, message).await;
-            reply.encode(&answer.map_err(unlisted)?).map(Outgoing::from)
+            let answer = topics::metadata(&call, message).await.map_err(unlisted)?;
+            call.gateway.traffic.count_error(ApiKey::Metadata, &answer);
+            reply.encode(&answer).map(Outgoing::from)
         }));
     }
     if request.key == ApiKey::DescribeTopicPartitions {
         let ((client_id, message), reply) = (request.decode()?, request.reply());
         let call = Call { client_id, ..call };
         return Ok(Box::pin(async move {
-            let answer = topics::describe_topic_partitions(&call, message).await;
-            reply.encode(&answer.map_err(unlisted)?).map(Outgoing::from)
+            let answer =
+                topics::describe_topic_partitions(&call, message).await.map_err(unlisted)?;
+            call.gateway.traffic.count_error(ApiKey::DescribeTopicPartitions, &answer);
+            reply.encode(&answer).map(Outgoing::from)
         }));
     }
     if request.key == ApiKey::Fetch {
@@ -72,7 +78,9 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
         let correlation_id = request.correlation_id;
         let call = Call { client_id, ..call };
         return Ok(Box::pin(async move {
-            Ok(fetch::fetch(&call, message).await.encode(call.version, correlation_id))
+            let answer = fetch::fetch(&call, message).await;
+            call.gateway.traffic.count_error(ApiKey::Fetch, &answer);
+            Ok(answer.encode(call.version, correlation_id))
         }));
     }
     macro_rules! handlers {
@@ -82,7 +90,9 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
                     let ((client_id, message), reply) = (request.decode()?, request.reply());
                     let call = Call { client_id, ..call };
                     Ok(Box::pin(async move {
-                        reply.encode(&$handler(&call, message).await).map(Outgoing::from)
+                        let answer = $handler(&call, message).await;
+                        call.gateway.traffic.count_error(ApiKey::$key, &answer);
+                        reply.encode(&answer).map(Outgoing::from)
                     }))
                 })+
                 other => Err(Closed::Because(format!("it sent {other:?} at the wrong time"))),

@@ -3,10 +3,10 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `server`, `connection` | listening; the order of a connection's requests and answers |
+//! | `start`, `server`, `connection` | becoming a broker; listening and stopping; the order of a connection's requests and answers |
 //! | `wire` | frames, the versions that are offered, and the bounds on what a request may claim |
 //! | `dispatch`, `call`, `refusal` | from a request to its handler; what handlers get, and how they refuse |
-//! | `report` | lines for the operator |
+//! | `metrics`, `lag` | counting requests; measuring the lag of consumer groups |
 //! | `security` | TLS, SASL, and as whom the gateway calls the cluster |
 //! | `sites`, `mixed_sites` | which of several sites has the gateways' own logs; gateways that know only one |
 //! | `brokers` | which gateways are alive, and which one has a partition or a group |
@@ -25,16 +25,18 @@ mod connection;
 mod dispatch;
 mod fetch;
 mod groups;
+mod lag;
+mod metrics;
 mod mixed_sites;
 mod produce;
 mod refusal;
-mod report;
 mod security;
 mod server;
 mod sites;
+mod start;
 mod tools;
 mod topics;
 mod transactions;
 mod wire;
 
-pub use self::{args::KafkaArgs, server::run};
+pub use self::{args::KafkaArgs, metrics::table::METRICS, server::run};

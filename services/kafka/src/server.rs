@@ -4,46 +4,42 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::LocalBoxFuture;
-use quorate_client::{Client, ErrorKind, Level, WhoAmIResponse};
+use quorate_client::Level;
 use quorate_kit::{
-    exit::{Failure, interrupt},
+    exit::Failure,
     options::Global,
     output::Output,
     sdk,
+    service::{Service, Site},
 };
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
-    time::{self, Instant},
+    time,
 };
 
 use crate::{
     args::KafkaArgs,
-    brokers::{Address, Brokers, Options},
+    brokers::Options,
     call::Gateway,
     connection::{self, Peer, Shared},
-    groups,
-    report::Reporter,
+    groups, lag,
+    metrics::Traffic,
     security::{Callers, Tls},
-    sites::{Origin, Sites, sort_endpoints},
-    topics::{Defaults, maintain_defaults},
+    sites::sort_endpoints,
+    start::{self, Joined},
+    topics::maintain_defaults,
     transactions::{self, Transactions},
     wire::{Budget, Closed},
 };
 
-/// Between attempts to start.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// Longer than the lease of a gateway that has died.
-const ID_FREE_WITHIN: Duration = Duration::from_secs(15);
-
-/// The pause when no connection can be accepted, mostly because the process has too many files open.
-const PAUSE: Duration = Duration::from_millis(50);
+/// How soon readiness follows the lease.
+const READINESS_EVERY: Duration = Duration::from_millis(100);
 
 /// How long requests in progress may take when the gateway stops. Clients repeat the others elsewhere.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Serves Kafka's protocol at `address` until it is interrupted. With `require_token`, clients need credentials of
+/// Serves Kafka's protocol at `address` until the service stops. With `require_token`, clients need credentials of
 /// their own.
 /// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
@@ -55,6 +51,7 @@ pub fn run<'a>(
     require_token: bool,
     global: &'a Global,
     output: Output,
+    service: Service,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
         let cannot_listen = |why: std::io::Error| {
@@ -68,15 +65,23 @@ pub fn run<'a>(
                 "add --advertise HOST:PORT, with the address at which they reach this gateway",
             )
         })?;
-        let tls = Tls::open(args, global, &advertised.host)?.map(Arc::new);
-        let global = &sort_endpoints(global).await;
-        let own = sdk::listening_client(global, |_| {})?;
-        let options = Options { tls: tls.is_some(), require_token };
-        let mut interrupted = std::pin::pin!(interrupt());
-        let Joined { who, sites, origin, brokers, defaults } = tokio::select! {
-            joined = join(&own, (address, &advertised), args.broker_id, options, output) => joined?,
-            failure = &mut interrupted => return Err(failure),
+        let starting = async {
+            service.wait_for_credentials(global, Site::Own).await;
+            service.watch_cluster(global, Site::Own);
+            let tls = start::open_tls(args, global, &advertised.host, &service).await?;
+            let sorted = sort_endpoints(global).await;
+            let own = sdk::listening_client(&sorted, |_| {})?;
+            let metrics = service.is_monitored();
+            let options = Options { tls: tls.is_some(), require_token, metrics };
+            let addresses = (address, &advertised);
+            let joined = start::join(&own, addresses, args.broker_id, options, &service).await?;
+            Ok::<_, Failure>((tls.map(Arc::new), sorted, own, joined))
         };
+        let (tls, global, own, joined) = tokio::select! {
+            started = starting => started?,
+            () = service.stopping() => return Ok(()),
+        };
+        let Joined { who, sites, origin, brokers, defaults } = joined;
         let broker_id = brokers.own_id();
         let callers = Callers::new(&global.with_first_site(origin.site));
         let gateway = Arc::new(Gateway {
@@ -91,7 +96,8 @@ pub fn run<'a>(
                 (false, true) => "SSL",
                 (false, false) => "PLAINTEXT",
             },
-            reporter: Reporter::new(output),
+            service: service.clone(),
+            traffic: Traffic::new(service.clone()),
             callers,
             brokers,
             health: Default::default(),
@@ -108,28 +114,33 @@ pub fn run<'a>(
             (false, "") => "Kafka clients without a token are anonymous".to_owned(),
             (false, own) => format!("Kafka clients without a token or a certificate act as {own}"),
         });
+        service.set_ready(gateway.brokers.may_coordinate());
         let document = serde_json::json!({ "kafka": address.to_string(), "broker_id": broker_id });
         output.answer(&document, || format!("listening for Kafka clients on {address}\n"))?;
 
-        let (budget, stopping) = (Budget::default(), watch::Sender::new(false));
+        let budget = Budget::default();
+        let stopping = watch::Sender::new(false);
         let shared = Arc::new(Shared { gateway: gateway.clone(), budget, require_token, stopping });
         let reloading = async {
             match &tls {
-                Some(tls) => tls.reload(&gateway.reporter).await,
+                Some(tls) => tls.reload(&service).await,
                 None => std::future::pending().await,
             }
         };
+        let serve_one = |stream, peer| serve(stream, peer, tls.clone(), shared.clone());
         tokio::select! {
-            never = accept(listener, tls.as_ref(), &shared) => match never {},
+            never = service.accept(listener, serve_one) => match never {},
             never = coordinate(&gateway) => match never {},
             never = maintain_defaults(&gateway) => match never {},
             never = gateway.health.follow(&gateway) => match never {},
             never = reloading => match never {},
-            _ = interrupted => {}
+            never = follow_lease(&gateway) => match never {},
+            never = lag::follow(&gateway) => match never {},
+            () = service.stopping() => {}
         }
         tokio::select! {
             () = stop(&shared) => Ok(()),
-            again = interrupt() => Err(again),
+            again = service.aborted() => Err(again),
         }
     })
 }
@@ -138,90 +149,28 @@ pub fn run<'a>(
 async fn coordinate(gateway: &Arc<Gateway>) -> Infallible {
     loop {
         tokio::select! {
-            never = gateway.brokers.maintain(&gateway.reporter) => match never {},
+            never = gateway.brokers.maintain(&gateway.service) => match never {},
             () = groups::run(gateway.clone()) => {}
             never = transactions::run(gateway) => match never {},
             never = crate::mixed_sites::watch(gateway) => match never {},
             () = gateway.sites.moves() => {}
         }
-        gateway.report("moving the broker and its groups to the site that writes");
+        tracing::info!("moving the broker and its groups to the site that writes");
         gateway.groups.unload();
         gateway.brokers.move_to(gateway.sites.client(gateway.sites.home()));
     }
 }
 
-struct Joined {
-    who: WhoAmIResponse,
-    sites: Sites,
-    origin: Origin,
-    brokers: Brokers,
-    defaults: Defaults,
-}
-
-/// Registers the gateway as a broker. Waits for a cluster that is down or still being upgraded.
-async fn join(
-    own: &Client,
-    addresses: (SocketAddr, &Address),
-    id: Option<i32>,
-    options: Options,
-    output: Output,
-) -> Result<Joined, Failure> {
-    let (mut said, mut taken_since) = (String::new(), None);
+/// The gateway is ready while it holds its lease. That includes the time in which the leases' Raft
+/// group is down: no lease ends then, and the partitions of the other Raft groups are served.
+async fn follow_lease(gateway: &Gateway) -> Infallible {
     loop {
-        let joined = async {
-            let (sites, origin) = Sites::find(own).await?;
-            let home = sites.client(sites.home());
-            let who = home.who_am_i().await?;
-            let brokers = Brokers::join(home, addresses, id, options).await?;
-            let defaults = Defaults::read(home).await?;
-            Ok(brokers.map(|brokers| Joined { who, sites, origin, brokers, defaults }))
-        };
-        let joined: Result<_, quorate_client::Error> = joined.await;
-        let waiting = match joined {
-            Ok(Ok(joined)) => return Ok(joined),
-            Ok(Err(id)) => {
-                if taken_since.get_or_insert_with(Instant::now).elapsed() > ID_FREE_WITHIN {
-                    return Err(Failure::refused(format!("a running gateway is broker {id}"))
-                        .advise("give each gateway its own --advertise and its own --broker-id"));
-                }
-                format!("waiting for the lease of broker {id} to end")
-            }
-            Err(error) if error.is_retryable() || error.kind() == ErrorKind::Unsupported => {
-                format!("waiting for the cluster: {}", sdk::plain(error.message()))
-            }
-            Err(error) if error.kind() == ErrorKind::NotAllowed => {
-                return Err(Failure::from(error).advise(
-                    "the gateway's principal needs --allow 'read,append,create,fence,trim,configure:_kafka/*', \
-                     and --allow observe to show the cluster's status",
-                ));
-            }
-            Err(error) => return Err(error.into()),
-        };
-        if waiting != said {
-            output.remark(&waiting);
-            said = waiting;
-        }
-        time::sleep(RETRY_AFTER).await;
-    }
-}
-
-async fn accept(listener: TcpListener, tls: Option<&Arc<Tls>>, shared: &Arc<Shared>) -> Infallible {
-    loop {
-        match listener.accept().await {
-            Ok((stream, peer)) => {
-                tokio::spawn(serve(stream, peer, tls.cloned(), shared.clone()));
-            }
-            Err(why) => {
-                shared.gateway.report(&format!("can't accept a connection: {why}"));
-                time::sleep(PAUSE).await;
-            }
-        }
+        gateway.service.set_ready(gateway.brokers.may_coordinate());
+        time::sleep(READINESS_EVERY).await;
     }
 }
 
 async fn serve(stream: TcpStream, address: SocketAddr, tls: Option<Arc<Tls>>, shared: Arc<Shared>) {
-    // Answers should leave at once. It fails only if the connection is gone.
-    let _ = stream.set_nodelay(true);
     let plain = Peer { address, encrypted: false, certified: None };
     let served = match tls {
         Some(tls) => tls.serve(stream, address, &shared).await,
@@ -238,7 +187,7 @@ async fn stop(shared: &Shared) {
     let (left, _) =
         tokio::join!(gateway.brokers.leave(), time::timeout(GRACE, shared.stopping.closed()));
     if let Err(why) = left {
-        gateway.report(&format!("the other gateways take over when the lease ends: {why}"));
+        tracing::warn!("the other gateways take over when the lease ends: {why}");
     }
     let closing = async {
         gateway.producers.close().await;

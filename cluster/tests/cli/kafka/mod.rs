@@ -5,6 +5,7 @@ mod fetch;
 pub mod groups;
 pub mod harness;
 mod ids;
+pub mod monitoring;
 mod produce;
 mod security;
 mod sites;

@@ -13,6 +13,7 @@ use crate::{
     kafka::{
         groups::client::{Member, SUBSCRIPTION, TOPIC},
         harness::{Connection, Gateway, text, topic},
+        monitoring::Scraped,
     },
     placement_services::group_of,
 };
@@ -86,4 +87,24 @@ fn pipelined_offset_lookups_stay_ordered_and_fresh_while_a_partition_is_down() {
 
     cluster.start_node(4);
     cluster.wait("both ends again", |_| ends(&mut connection, &names) == [Ok(1), Ok(3)].repeat(25));
+}
+
+#[test]
+fn lag_keeps_the_missing_partitions_and_follows_the_others() {
+    let mut cluster = apart();
+    let gateway = Scraped::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 12, &[]);
+    let mut others = (1..12).map(|index| format!("{TOPIC}/{index}"));
+    let healthy = others.find(|log| group_of(&cluster, log) == 1).unwrap();
+    assert_eq!(group_of(&cluster, TOPIC), 2);
+    append(&cluster, TOPIC, "first\nsecond\nthird");
+    Member::new(gateway.connect(), GROUP).commit(8, &[(0, 1, "")]).unwrap();
+    cluster.wait("the lag", |_| gateway.lag() == ["billing 2"]);
+
+    // The group's only offset is in the missing Raft group, and so is its membership.
+    lose_group(&mut cluster);
+    append(&cluster, &healthy, "more");
+    cluster
+        .wait("more lag", |_| gateway.lacks_lag("unavailable") && gateway.lag() == ["billing 3"]);
+    cluster.wait("readiness", |_| gateway.service.get("/readyz").0 == 200);
 }

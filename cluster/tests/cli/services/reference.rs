@@ -7,6 +7,7 @@ use quorate_kit::service::{self, Cause, Metric, MetricKind};
 const TABLES: &[(&str, &[Metric])] = &[
     ("Every service", service::METRICS),
     ("The HTTP gateway", quorate_gateway::METRICS),
+    ("The Kafka gateway", quorate_kafka::METRICS),
     ("The archiver", quorate_archiver::METRICS),
     ("A mirror's runner", quorate_mirror::commands::METRICS),
 ];

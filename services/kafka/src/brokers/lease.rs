@@ -13,6 +13,7 @@ use quorate_client::{
     Acknowledgement, Attributes, ClaimOptions, Client, Consistency, CursorInfo, CursorMode,
     CursorPlace, Error, ErrorKind, LogOptions,
 };
+use quorate_kit::service::{Cause, Service};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::{sync::watch, time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -22,7 +23,7 @@ use super::{
     options::{Options, cursor_name},
     outage::Outage,
 };
-use crate::{report::Reporter, sites::MOVE_WITHIN};
+use crate::sites::MOVE_WITHIN;
 
 pub(crate) const LOG: &str = "_kafka/brokers";
 const LEASE: Duration = Duration::from_secs(6);
@@ -188,14 +189,21 @@ pub(crate) async fn create_log(client: &Client) -> Result<(), Error> {
     client.create_log_with_attributes(LOG, &options, &Attributes::from([purpose])).await.map(drop)
 }
 
+/// The outcome of an attempt to become a broker.
+pub(crate) enum Registration<T> {
+    Joined(T),
+    /// Another gateway holds the lease on this id.
+    IdTaken(i32),
+}
+
 impl Brokers {
-    /// Registers the gateway that listens at `listen`. `Ok(Err(id))`: another gateway has this id.
+    /// Registers the gateway that listens at `listen`.
     pub async fn join(
         client: &Client,
         (listen, address): (SocketAddr, &Address),
         id: Option<i32>,
         published: Options,
-    ) -> Result<Result<Self, i32>, Error> {
+    ) -> Result<Registration<Self>, Error> {
         create_log(client).await?;
         let text = address.to_string();
         let id = match id {
@@ -224,7 +232,7 @@ impl Brokers {
             outage: Mutex::default(),
         };
         if !lease.renew(id).await? {
-            return Ok(Err(id));
+            return Ok(Registration::IdTaken(id));
         }
         let me = Broker { id, host: address.host.clone(), port: address.port };
         let brokers = Self {
@@ -235,7 +243,7 @@ impl Brokers {
             lease,
         };
         brokers.list().await?;
-        Ok(Ok(brokers))
+        Ok(Registration::Joined(brokers))
     }
 
     /// Turns to another site. The lease at the old one expires, and [`Self::maintain`] takes one here.
@@ -283,29 +291,33 @@ impl Brokers {
     }
 
     /// Renews the lease and follows the other gateways, until it is dropped.
-    pub async fn maintain(&self, reporter: &Reporter) -> Infallible {
+    pub async fn maintain(&self, service: &Service) -> Infallible {
         let renewing = async {
             // A renewal that is under way when the gateway stops could take the lease again.
             if self.moved.lock().is_none() {
                 time::sleep(self.lease.until_renewal()).await;
             }
-            let mut was_renewed = true;
+            let mut step = service.step();
             loop {
                 let problem = match self.renew().await {
                     Ok(true) => None,
-                    Ok(false) => Some("another gateway has taken its id".to_owned()),
-                    Err(error) => Some(error.to_string()),
+                    Ok(false) => {
+                        Some((Cause::Other, "another gateway has taken its id".to_owned()))
+                    }
+                    Err(error) => Some((Cause::of(&error), error.to_string())),
                 };
                 let id = self.own_id();
-                match (&problem, was_renewed) {
-                    (Some(why), true) => {
-                        reporter.report(&format!("broker {id} can't renew its lease: {why}"));
+                if let Some((cause, why)) = problem {
+                    if step.failed(cause) {
+                        tracing::warn!("broker {id} can't renew its lease: {why}");
                     }
-                    (None, false) => reporter.report(&format!("broker {id} has its lease again")),
-                    _ => {}
+                    time::sleep(LIST_EVERY).await;
+                } else {
+                    if step.succeeded() {
+                        tracing::info!("broker {id} has its lease again");
+                    }
+                    time::sleep(RENEW_EVERY).await;
                 }
-                was_renewed = problem.is_none();
-                time::sleep(if was_renewed { RENEW_EVERY } else { LIST_EVERY }).await;
             }
         };
         let listing = async {
@@ -313,14 +325,14 @@ impl Brokers {
                 time::sleep(LIST_EVERY).await;
                 // The last view stays. Renewals fail for the same reasons, and report them.
                 self.list().await.unwrap_or_default();
-                self.compare_options(reporter);
+                self.compare_options(service);
             }
         };
         tokio::select! {
             never = renewing => never,
             never = listing => never,
             never = self.lease.watch_for_outage() => never,
-            never = self.watch_neighbours(reporter) => never,
+            never = self.watch_neighbours(service) => never,
         }
     }
 

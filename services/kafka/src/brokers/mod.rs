@@ -18,16 +18,16 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_kit::service::Service;
 use tokio::{sync::watch, time::Instant};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::lease::Lease;
 pub(crate) use self::{
     health::{Findings, Health, ask_nodes},
-    lease::{LOG, create_log},
+    lease::{LOG, Registration, create_log},
     options::Options,
 };
-use crate::report::Reporter;
 
 /// The longest name in the DNS.
 const MAX_HOST_BYTES: usize = 253;
@@ -114,11 +114,11 @@ impl Brokers {
     }
 
     /// Names the gateways that need other settings of a client than this one.
-    fn compare_options(&self, reporter: &Reporter) {
+    fn compare_options(&self, service: &Service) {
         let own_id = self.own_id();
         for (id, options) in self.others.lock().clone() {
             if let Some(option) = options.and_then(|other| self.lease.published.difference(other)) {
-                reporter.remind(&format!(
+                service.remind(&format!(
                     "only one of the brokers {own_id} and {id} has {option}, so clients can stall at \
                      the other; give all gateways the same security options"
                 ));
@@ -134,6 +134,18 @@ impl Brokers {
     /// Whether the list of brokers is current enough to decide who coordinates a group.
     pub fn may_coordinate(&self) -> bool {
         self.has_lease() || self.lease.is_suspended()
+    }
+
+    /// Whether this gateway exports the lag of consumer groups. Of the live gateways that serve
+    /// metrics, the one with the lowest id does.
+    pub fn measures_lag(&self) -> bool {
+        let own_id = self.own_id();
+        let comes_first = |(id, options): &(i32, Option<Options>)| {
+            *id < own_id && options.is_some_and(|options| options.metrics)
+        };
+        self.lease.published.metrics
+            && self.may_coordinate()
+            && !self.others.lock().iter().any(comes_first)
     }
 }
 

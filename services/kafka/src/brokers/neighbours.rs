@@ -10,6 +10,7 @@ use std::{collections::HashMap, convert::Infallible, io, net::SocketAddr, time::
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
+use quorate_kit::service::Service;
 use tokio::{
     io::AsyncReadExt,
     net::{TcpStream, ToSocketAddrs},
@@ -17,7 +18,6 @@ use tokio::{
 };
 
 use super::{Broker, Brokers};
-use crate::report::Reporter;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl Evictions {
 
 impl Brokers {
     /// Watches each of the other live gateways, until it is dropped.
-    pub(super) async fn watch_neighbours(&self, reporter: &Reporter) -> Infallible {
+    pub(super) async fn watch_neighbours(&self, service: &Service) -> Infallible {
         let evictions = Mutex::default();
         let mut changes = self.live.subscribe();
         let mut watched: Vec<Broker> = Vec::new();
@@ -54,7 +54,7 @@ impl Brokers {
             for broker in self.live().iter() {
                 if broker.id != self.own_id() && !watched.contains(broker) {
                     watched.push(broker.clone());
-                    watches.push(self.watch(broker.clone(), &evictions, reporter));
+                    watches.push(self.watch(broker.clone(), &evictions, service));
                 }
             }
             tokio::select! {
@@ -69,7 +69,7 @@ impl Brokers {
         &self,
         broker: Broker,
         evictions: &Mutex<Evictions>,
-        reporter: &Reporter,
+        service: &Service,
     ) -> Broker {
         let mut changes = self.live.subscribe();
         let has_died = tokio::select! {
@@ -83,11 +83,10 @@ impl Brokers {
         match self.evict(&broker).await {
             Ok(true) => {
                 evictions.lock().record(id);
-                reporter
-                    .report(&format!("broker {id} refuses connections, so its lease was ended"));
+                service.report(&format!("broker {id} refuses connections, so its lease was ended"));
             }
             Ok(false) => {}
-            Err(why) => reporter.report(&format!(
+            Err(why) => service.report(&format!(
                 "broker {id} refuses connections, and is replaced when its lease ends: {why}"
             )),
         }

@@ -7,11 +7,14 @@
 use quorate_client::CursorInfo;
 use serde::{Deserialize, Serialize};
 
-/// What a client needs in order to connect.
+/// What a client needs in order to connect, and what the other gateways need to share the work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Options {
     pub tls: bool,
     pub require_token: bool,
+    /// It serves metrics, so it can export the lag of consumer groups.
+    #[serde(default)]
+    pub metrics: bool,
 }
 
 /// The state of the cursor.
@@ -54,7 +57,7 @@ mod tests {
 
     #[test]
     fn options_count_only_for_the_lease_that_published_them() {
-        let options = Options { tls: true, require_token: false };
+        let options = Options { tls: true, require_token: false, metrics: true };
         let read = |claim, state: &[u8]| {
             let claims = vec![CursorClaim { claim, ..CursorClaim::default() }];
             let lease = CursorInfo { name: "7".to_owned(), claims, ..CursorInfo::default() };
@@ -64,7 +67,7 @@ mod tests {
                 &[lease, CursorInfo { name: cursor_name(7), state, ..Default::default() }],
             )
         };
-        let stored = br#"{"claim":3,"options":{"tls":true,"require_token":false}}"#;
+        let stored = br#"{"claim":3,"options":{"tls":true,"require_token":false,"metrics":true}}"#;
         assert_eq!(options.state(3), stored);
         assert_eq!([read(3, stored), read(4, stored), read(3, b"{")], [Some(options), None, None]);
     }

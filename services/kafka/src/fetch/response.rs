@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::encode_varint;
 
 use super::news::{IDS_SINCE, PartitionName};
-use crate::wire::Outgoing;
+use crate::{metrics::HasErrors, wire::Outgoing};
 
 /// Copying smaller batches costs less than handing them to the socket one by one.
 const COPIED_BELOW: usize = 4096;
@@ -34,6 +34,13 @@ pub(crate) struct Response {
     pub(super) error_code: i16,
     pub(super) session_id: i32,
     pub(super) parts: Vec<Part>,
+}
+
+impl HasErrors for Response {
+    fn first_error(&self) -> Option<i16> {
+        let of_parts = self.parts.iter().map(|part| part.error_code);
+        std::iter::once(self.error_code).chain(of_parts).find(|code| *code != 0)
+    }
 }
 
 impl Response {

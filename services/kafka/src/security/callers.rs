@@ -124,11 +124,7 @@ impl Callers {
                     .acting_for_certificate(*certificate)
                     .build()
             }
-            Credentials::Token(token) => {
-                let global = self.global.clone();
-                let cluster = Global { certificate: None, key: None, token_file: None, ..global };
-                sdk::builder(&cluster).token(token.secret()).build()
-            }
+            Credentials::Token(token) => sdk::token_client(&self.global, token),
         }
     }
 

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::callers::{Credentials, Login, is_refusal};
 use crate::{
     connection::{Peer, Shared, write},
+    metrics::LoginFailure,
     refusal::Refusal,
     wire::{self, Closed, Frame, MAX_FRAME_BYTES, Request},
 };
@@ -59,16 +60,24 @@ pub(crate) async fn authenticate(
                 write(output, &answer).await?;
             }
             ApiKey::SaslHandshake => {
-                handshake(output, &request).await?;
+                handshake(output, &request, shared).await?;
                 let login = plain(input, output, request.version, peer, shared).await?;
                 return Ok(Authenticated { login, first: None });
             }
             _ => {
                 let missing = "it has neither a certificate nor SASL/PLAIN, and the gateway has --require-token";
-                let credentials =
-                    without_sasl.ok_or_else(|| Closed::Because(missing.to_owned()))?;
-                let login = shared.gateway.callers.log_in(&credentials).await;
-                let login = login.map_err(|why| Closed::Because(why.message().to_owned()))?;
+                let traffic = &shared.gateway.traffic;
+                let Some(credentials) = without_sasl else {
+                    traffic.count_failed_login(LoginFailure::Missing);
+                    return Err(Closed::Because(missing.to_owned()));
+                };
+                let login = shared.gateway.callers.log_in(&credentials).await.map_err(|why| {
+                    traffic.count_failed_login(match is_refusal(&why) {
+                        true => LoginFailure::Refused,
+                        false => LoginFailure::Unchecked,
+                    });
+                    Closed::Because(why.message().to_owned())
+                })?;
                 return Ok(Authenticated { login, first: Some(frame) });
             }
         }
@@ -78,9 +87,13 @@ pub(crate) async fn authenticate(
 async fn handshake(
     output: &mut (impl AsyncWrite + Unpin),
     request: &Request,
+    shared: &Shared,
 ) -> Result<(), Closed> {
     let (_, asked) = request.decode::<SaslHandshakeRequest>()?;
     let is_known = asked.mechanism.as_str() == MECHANISM;
+    if !is_known {
+        shared.gateway.traffic.count_failed_login(LoginFailure::Mechanism);
+    }
     let answer = SaslHandshakeResponse::default()
         .with_mechanisms(vec![StrBytes::from_static_str(MECHANISM)])
         .with_error_code(if is_known { 0 } else { ResponseError::UnsupportedSaslMechanism.code() });
@@ -99,7 +112,7 @@ async fn plain(
 ) -> Result<Arc<Login>, Closed> {
     let frame = Frame::read(input, &shared.budget, MAX_LOGIN_BYTES, LOGIN_STEP_WITHIN).await?;
     if handshake_version == 0 {
-        let login = check(&frame.bytes, peer, shared).await?.map_err(Closed::Because)?;
+        let login = check_and_count(&frame.bytes, peer, shared).await?.map_err(Closed::Because)?;
         return write(output, &[0; 4]).await.map(|()| login);
     }
     let request = Request::check(frame.bytes)?;
@@ -107,7 +120,7 @@ async fn plain(
         return Err(Closed::Because(format!("it sent {:?} before it authenticated", request.key)));
     }
     let (_, sent) = request.decode::<SaslAuthenticateRequest>()?;
-    let login = check(&sent.auth_bytes, peer, shared).await?;
+    let login = check_and_count(&sent.auth_bytes, peer, shared).await?;
     let mut answer = SaslAuthenticateResponse::default();
     if let Err(why) = &login {
         let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, why);
@@ -115,6 +128,20 @@ async fn plain(
     }
     write(output, &request.reply().encode(&answer)?).await?;
     login.map_err(Closed::Because)
+}
+
+async fn check_and_count(
+    message: &[u8],
+    peer: &Peer,
+    shared: &Shared,
+) -> Result<Result<Arc<Login>, String>, Closed> {
+    let checked = check(message, peer, shared).await;
+    match &checked {
+        Ok(Ok(_)) => {}
+        Ok(Err(_)) => shared.gateway.traffic.count_failed_login(LoginFailure::Refused),
+        Err(_) => shared.gateway.traffic.count_failed_login(LoginFailure::Unchecked),
+    }
+    checked
 }
 
 /// The inner error is a refusal. Clients give up after one, so a cluster that doesn't answer only ends the connection.

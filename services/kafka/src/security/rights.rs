@@ -43,6 +43,11 @@ impl Rights {
         self.any(|rule| action.is_allowed_by(rule) && patterns::matches(&rule.logs, log))
     }
 
+    /// Whether a rule allows the action on every log.
+    pub fn allow_for_all(&self, action: Action) -> bool {
+        self.any(|rule| rule.logs == "*" && action.is_allowed_by(rule))
+    }
+
     /// Like [`Self::allow`], but a rule for all logs doesn't count.
     pub fn allow_by_name(&self, action: Action, log: &str) -> bool {
         self.any(|rule| {

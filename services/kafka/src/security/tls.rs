@@ -1,8 +1,12 @@
 //! TLS on the listener. The files are reloaded when they change.
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
-use quorate_kit::{exit::Failure, options::Global};
+use quorate_kit::{
+    exit::Failure,
+    options::Global,
+    service::{Cause, Service},
+};
 use quorate_tls::{
     UnixTime,
     material::{Files, Own},
@@ -18,7 +22,7 @@ use super::callers::{Certified, Credentials};
 use crate::{
     args::KafkaArgs,
     connection::{self, Peer, Shared},
-    report::Reporter,
+    metrics::LoginFailure,
     wire::Closed,
 };
 
@@ -26,25 +30,36 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(30);
 const RELOAD_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) struct Tls {
+    files: Files,
     renewal: Arc<Renewal>,
     /// Clients' certificates count only if the cluster's authority is known.
     callers: Callers,
 }
 
 impl Tls {
-    /// `None` if the listener doesn't use TLS. `host` is the advertised one.
-    pub fn open(args: &KafkaArgs, global: &Global, host: &str) -> Result<Option<Self>, Failure> {
+    /// `None` if the listener doesn't use TLS.
+    pub fn files(args: &KafkaArgs, global: &Global) -> Result<Option<Files>, Failure> {
         let Some(own) = args.kafka_certificate.clone().zip(args.kafka_key.clone()) else {
             return Ok(None);
         };
-        let (file, host) = (own.0.display().to_string(), host.to_owned());
         let authorities = args.kafka_ca.clone().or_else(|| global.ca.clone()).ok_or_else(|| {
-            Failure::usage(format!("the authority that issued {file} is not known"))
+            Failure::usage(format!("the authority that issued {} is not known", own.0.display()))
                 .advise("name its file with --kafka-ca")
         })?;
-        let (client_authorities, revoked) = (global.ca.clone(), args.kafka_crl.clone());
-        let files = Files { own: Some(own), authorities, client_authorities, revoked };
-        let renewal = Renewal::open(files).map_err(|why| {
+        let client_authorities = global.ca.clone();
+        let revoked = args.kafka_crl.clone();
+        Ok(Some(Files { own: Some(own), authorities, client_authorities, revoked }))
+    }
+
+    /// Publishes when the certificate in the files expires, and fails if it has.
+    pub fn check_certificate(files: &Files, service: &Service) -> Result<(), Cause> {
+        service.check_certificate("kafka_certificate", certificate_file(files))
+    }
+
+    /// `host` is the advertised one.
+    pub fn open(files: Files, host: &str) -> Result<Self, Failure> {
+        let host = host.to_owned();
+        let renewal = Renewal::open(files.clone()).map_err(|why| {
             Failure::usage(why.to_string()).advise(
                 "check the files of the --kafka options. If another authority has issued the \
                  certificate, such as the other site's, name it with --kafka-ca",
@@ -59,25 +74,37 @@ impl Tls {
             })
         };
         if let Some(why) = renewal.current().own.as_ref().and_then(&unfit) {
-            return Err(Failure::usage(format!("{file}: {why}")));
+            return Err(Failure::usage(format!("{}: {why}", certificate_file(&files).display())));
         }
-        let callers = if global.ca.is_some() { Callers::MayShow } else { Callers::Anyone };
-        Ok(Some(Self { renewal: Arc::new(renewal.for_job(Box::new(unfit))), callers }))
+        let callers =
+            if files.client_authorities.is_some() { Callers::MayShow } else { Callers::Anyone };
+        Ok(Self { files, renewal: Arc::new(renewal.for_job(Box::new(unfit))), callers })
     }
 
     /// Follows the files until it is dropped.
-    pub async fn reload(&self, reporter: &Reporter) -> Infallible {
+    pub async fn reload(&self, service: &Service) -> Infallible {
+        let mut step = service.step();
         loop {
-            time::sleep(RELOAD_EVERY).await;
             let renewal = self.renewal.clone();
             match tokio::task::spawn_blocking(move || renewal.look()).await {
-                Ok(Found::New) => reporter.report("loaded new certificates for Kafka clients"),
+                Ok(Found::New) => tracing::info!("loaded new certificates for Kafka clients"),
                 Ok(Found::Unusable(why)) => {
-                    reporter.report(&format!("the old certificates stay in use: {why}"));
+                    tracing::warn!("the old certificates stay in use: {why}");
                 }
                 // It is cancelled only when the gateway exits.
                 Ok(Found::Nothing) | Err(_) => {}
             }
+            let refused = self.renewal.refused().map(|_| Cause::CredentialFile);
+            match Self::check_certificate(&self.files, service).err().or(refused) {
+                Some(cause) => {
+                    if step.failed(cause) && cause == Cause::CertificateExpired {
+                        let file = certificate_file(&self.files).display();
+                        tracing::warn!("{file} has expired, so Kafka clients can't connect");
+                    }
+                }
+                None => _ = step.succeeded(),
+            }
+            time::sleep(RELOAD_EVERY).await;
         }
     }
 
@@ -96,15 +123,24 @@ impl Tls {
         config.alpn_protocols.clear();
         let accepting = TlsAcceptor::from(Arc::new(config)).accept(stream);
         let stream = time::timeout(HANDSHAKE_WITHIN, accepting).await.map_err(|_| Closed::Gone)?;
+        let traffic = &shared.gateway.traffic;
         let stream = match stream {
             Ok(stream) => stream,
             Err(error) => {
                 report_expired(&witness, shared).await;
-                return Err(failed_handshake(error));
+                let closed = failed_handshake(error);
+                // A probe or a neighbour that only connects has not tried to log in.
+                if matches!(closed, Closed::Because(_)) {
+                    traffic.count_failed_login(LoginFailure::Tls);
+                }
+                return Err(closed);
             }
         };
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-        let unnamed = || Closed::Because("its certificate names no principal".to_owned());
+        let unnamed = || {
+            traffic.count_failed_login(LoginFailure::Refused);
+            Closed::Because("its certificate names no principal".to_owned())
+        };
         let certified =
             witness.accepted().map(|it| Certified::of(it).ok_or_else(unnamed)).transpose()?;
         let certificate = certified.as_ref().map(|certified| certified.certificate);
@@ -127,6 +163,11 @@ impl Tls {
             why = outdated => Err(Closed::Because(why.to_owned())),
         }
     }
+}
+
+fn certificate_file(files: &Files) -> &Path {
+    let (certificate, _) = files.own.as_ref().expect("a listener with TLS has a certificate");
+    certificate
 }
 
 fn failed_handshake(error: io::Error) -> Closed {

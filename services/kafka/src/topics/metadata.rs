@@ -110,7 +110,7 @@ fn check_reachable(call: &Call, live: &[Broker]) {
     if let Some(Broker { id, host, port }) = live.iter().find(|broker| broker.is_local())
         && !client.is_loopback()
     {
-        call.gateway.reporter.remind(&format!(
+        call.gateway.service.remind(&format!(
             "a client at {client} is sent to {host}:{port} for broker {id}; unless that port is \
              forwarded, start that gateway with --advertise HOST:PORT"
         ));
@@ -253,8 +253,8 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
                 Err(refusal) if is_outage(&refusal) => Err(refusal),
                 // Clients wait for an unknown topic, but give up on one that they may not use.
                 Err(Refusal { message, .. }) => {
-                    let reporter = &call.gateway.reporter;
-                    reporter.remind(&format!("can't create the topic {name:?}: {message}"));
+                    let service = &call.gateway.service;
+                    service.remind(&format!("can't create the topic {name:?}: {message}"));
                     Err(unknown(name))
                 }
             }
@@ -324,7 +324,7 @@ fn answer(call: &Call, survey: &Survey, (asked, found): Found) -> MetadataRespon
 /// operator gets the message of any error that the code doesn't explain.
 pub(super) fn error_for_clients(call: &Call, refusal: &Refusal) -> i16 {
     if is_outage(refusal) || refusal.error == ResponseError::UnknownServerError {
-        call.gateway.reporter.remind(&format!("clients wait for a topic: {}", refusal.message));
+        call.gateway.service.remind(&format!("clients wait for a topic: {}", refusal.message));
     }
     // The one code on which every client asks again.
     if is_outage(refusal) { ResponseError::LeaderNotAvailable.code() } else { refusal.code() }

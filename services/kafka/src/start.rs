@@ -1,0 +1,126 @@
+//! What has to succeed before the gateway serves: its certificate, and its lease at the cluster.
+//!
+//! A gateway that serves metrics waits while its credentials are unusable, so that an alert can
+//! name the cause. Any other gateway exits with the reason.
+
+use std::{net::SocketAddr, time::Duration};
+
+use quorate_client::{Client, ErrorKind, WhoAmIResponse};
+use quorate_kit::{
+    exit::Failure,
+    options::Global,
+    sdk,
+    service::{Cause, Service},
+};
+use tokio::time::{self, Instant};
+
+use crate::{
+    args::KafkaArgs,
+    brokers::{Address, Brokers, Options, Registration},
+    security::Tls,
+    sites::{Origin, Sites},
+    topics::Defaults,
+};
+
+/// Between attempts.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Longer than the lease of a gateway that has died.
+const ID_FREE_WITHIN: Duration = Duration::from_secs(15);
+
+const PERMISSIONS: &str = "the gateway's principal needs \
+    --allow 'read,append,create,fence,trim,configure:_kafka/*', \
+    --allow observe to show the cluster's status, and --allow 'view:*' to export consumer lag";
+
+/// `None` if the listener doesn't use TLS. `host` is the advertised one.
+pub(crate) async fn open_tls(
+    args: &KafkaArgs,
+    global: &Global,
+    host: &str,
+    service: &Service,
+) -> Result<Option<Tls>, Failure> {
+    let Some(files) = Tls::files(args, global)? else { return Ok(None) };
+    let mut step = service.step();
+    loop {
+        let failure = match Tls::open(files.clone(), host) {
+            Ok(tls) => return Ok(Some(tls)),
+            Err(failure) if service.is_monitored() => failure,
+            Err(failure) => return Err(failure),
+        };
+        let cause = Tls::check_certificate(&files, service).err().unwrap_or(Cause::CredentialFile);
+        if step.failed(cause) {
+            tracing::warn!("waiting for a usable certificate for Kafka clients: {failure}");
+        }
+        time::sleep(RETRY_AFTER).await;
+    }
+}
+
+/// What a gateway has learned when it has its lease.
+pub(crate) struct Joined {
+    pub who: WhoAmIResponse,
+    pub sites: Sites,
+    pub origin: Origin,
+    pub brokers: Brokers,
+    pub defaults: Defaults,
+}
+
+/// Registers the gateway as a broker. Waits for a cluster that is down or still being upgraded.
+pub(crate) async fn join(
+    own: &Client,
+    addresses: (SocketAddr, &Address),
+    id: Option<i32>,
+    options: Options,
+    service: &Service,
+) -> Result<Joined, Failure> {
+    let mut step = service.step();
+    let mut taken_since = None;
+    loop {
+        let (cause, waiting) = match attempt(own, addresses, id, options).await {
+            Ok(Registration::Joined(joined)) => return Ok(joined),
+            Ok(Registration::IdTaken(id)) => {
+                if taken_since.get_or_insert_with(Instant::now).elapsed() > ID_FREE_WITHIN {
+                    return Err(Failure::refused(format!("a running gateway is broker {id}"))
+                        .advise("give each gateway its own --advertise and its own --broker-id"));
+                }
+                (Cause::Other, format!("waiting for the lease of broker {id} to end"))
+            }
+            Err(error) => (Cause::of(&error), reason_to_wait(error, service)?),
+        };
+        if step.failed_as(cause, &waiting) {
+            service.report(&waiting);
+        }
+        time::sleep(RETRY_AFTER).await;
+    }
+}
+
+async fn attempt(
+    own: &Client,
+    addresses: (SocketAddr, &Address),
+    id: Option<i32>,
+    options: Options,
+) -> Result<Registration<Joined>, quorate_client::Error> {
+    let (sites, origin) = Sites::find(own).await?;
+    let home = sites.client(sites.home());
+    let who = home.who_am_i().await?;
+    let brokers = match Brokers::join(home, addresses, id, options).await? {
+        Registration::Joined(brokers) => brokers,
+        Registration::IdTaken(id) => return Ok(Registration::IdTaken(id)),
+    };
+    let defaults = Defaults::read(home).await?;
+    Ok(Registration::Joined(Joined { who, sites, origin, brokers, defaults }))
+}
+
+/// The line for the log, if the gateway tries again after this error.
+fn reason_to_wait(error: quorate_client::Error, service: &Service) -> Result<String, Failure> {
+    let message = sdk::plain(error.message());
+    let lacks_permission = error.kind() == ErrorKind::NotAllowed;
+    if error.is_retryable() || error.kind() == ErrorKind::Unsupported {
+        return Ok(format!("waiting for the cluster: {message}"));
+    }
+    match (service.is_monitored() && Cause::of(&error).is_refusal(), lacks_permission) {
+        (true, true) => Ok(format!("waiting for a permission: {message}; {PERMISSIONS}")),
+        (true, false) => Ok(format!("waiting for valid credentials: {message}")),
+        (false, true) => Err(Failure::from(error).advise(PERMISSIONS)),
+        (false, false) => Err(error.into()),
+    }
+}
