@@ -65,7 +65,7 @@ pub use self::{
     read::{ReadArgs, Start, TailArgs},
     table::{ChangeArgs, DeleteKeyArgs, GetArgs, KeyForm, PutArgs, RowSource, ScanArgs},
     topic::{TopicArgs, TopicCommand, TopicSettingsArgs},
-    upgrade::{UpgradeArgs, UpgradeCommand},
+    upgrade::{UpgradeArgs, UpgradeCheckArgs, UpgradeCommand},
 };
 
 const SHORT_HELP: &str = "\
@@ -180,7 +180,7 @@ pub enum Command {
     Group(GroupArgs),
     /// Spread the groups over the nodes, and show each move
     Placement(PlacementArgs),
-    /// Finish an upgrade to a new release
+    /// Check that an upgrade can begin, or finish it
     Upgrade(UpgradeArgs),
     /// Manage principals, permissions and tokens
     Access(AccessArgs),

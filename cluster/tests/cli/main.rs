@@ -46,5 +46,6 @@ mod text_in_out;
 mod topics;
 mod trouble;
 mod typed_input;
+mod upgrade_check;
 mod whole_topics;
 mod workers;

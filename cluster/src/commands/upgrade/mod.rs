@@ -1,4 +1,12 @@
 //! `quorate upgrade`.
+//!
+//! - `check`: the command that says whether an upgrade can begin.
+//! - `page`: reads a node's status page.
+//! - `obstacles`: decides from what such a page shows.
+
+mod check;
+mod obstacles;
+mod page;
 
 use quorate_kit::{exit::Failure, options::Global, output::Output};
 use serde::Serialize;
@@ -12,12 +20,18 @@ struct Raised {
     level: u32,
 }
 
-/// Runs `quorate upgrade finish`.
+/// Runs the command.
 ///
 /// # Errors
-/// A group refuses it; the groups before it are raised.
+/// The cluster is not safe to upgrade, or a group refuses to finish; the groups before it are raised.
 pub async fn run(command: &UpgradeCommand, global: &Global, output: Output) -> Result<(), Failure> {
-    let UpgradeCommand::Finish(_) = command;
+    match command {
+        UpgradeCommand::Check(args) => check::run(args, global, output).await,
+        UpgradeCommand::Finish(_) => finish(global, output).await,
+    }
+}
+
+async fn finish(global: &Global, output: Output) -> Result<(), Failure> {
     let mut raised = Vec::new();
     for group in member::groups(global, output).await? {
         raised.push(Raised { group: group.number, level: group.raise_level().await? });
