@@ -209,6 +209,7 @@ check_chart() {
   render --set settings.upgrade.hold=true --set 'settings.auth.administrators={a,b}'
   { grep -q 'QUORATE_UPGRADE_HOLD, value: "true"' "$manifest" &&
     grep -q 'QUORATE_AUTH_ADMINISTRATORS, value: "a,b"' "$manifest"; } || die "the chart loses nested settings or lists"
+  "$work/python/bin/python" -B "$HERE/check/chart.py" "$helm" "$HERE/helm/quorate"
   good "Helm chart: valid for Kubernetes"
 }
 

@@ -1,7 +1,6 @@
-# The number of nodes: odd, because four tolerate no more failures than three. A new number also changes the
-# list of nodes in all pods, so they are restarted, one after the other.
-# Before you lower it, take the last node out of the cluster (quorate member remove ID), and delete its volume claim
-# only if that has succeeded: a node that was removed can't come back with its old disk.
+# The number of nodes. Without placement it should be odd, because four tolerate no more failures than three. Raising it
+# restarts nothing. Before you lower it, take the last nodes out of the cluster (quorate member remove ID), or the upgrade
+# is refused. Then delete their volume claims: a node that was removed can't come back with its old disk.
 replicas: 3
 
 image:
@@ -14,17 +13,19 @@ image:
 # Any setting of a node, for example:
 #   log.retain_mb: 1024
 #   log_output: { format: json }
+# A setting here replaces the one that the chart would make.
 settings: {}
 
 tls:
   # A secret with tls.crt, tls.key and ca.crt, as cert-manager makes them. Without it, everybody who reaches the
   # ports can read, append, and add nodes. The certificate has to be for servers and clients, and for the names
-  # *.RELEASE.NAMESPACE.svc, where RELEASE is the name of the installed chart.
+  # *.RELEASE.NAMESPACE.svc, where RELEASE is the name of the installed chart, and for *.DOMAIN with external.domain.
   secret: ""
   # The principals that may do everything in a new cluster: names of client certificates.
   administrators: []
 
 storage:
+  # Kubernetes refuses to change these two in a StatefulSet. The manual says how to grow the volumes.
   size: 10Gi
   # The cluster's default class, if empty. The disks should sync quickly: each append waits for two of them.
   class: ""
@@ -34,22 +35,93 @@ resources:
     cpu: 500m
     memory: 1Gi
 
-# Never two nodes on one machine, whose loss would stop appends. A Kubernetes cluster with fewer machines than
-# nodes, for tests, needs false.
+# Never two nodes on one machine, whose loss would stop appends, and never a mirror's standby next to its runner. A
+# Kubernetes cluster with fewer machines than nodes, for tests, needs false.
 separateMachines: true
 
+zones:
+  # Spreads the pods over the zones, and gives each node the zone of its machine.
+  enabled: false
+  # The pod's label with its zone. If empty, topology.kubernetes.io/zone, which Kubernetes adds from 1.35 on.
+  podLabel: ""
+
+# More constraints for the nodes. One without a labelSelector selects the nodes. One for topology.kubernetes.io/zone
+# replaces that of `zones`.
+topologySpreadConstraints: []
+
+# Listen on IPv6, for pods that have no IPv4 address.
+ipv6: false
+
+# For callers outside this Kubernetes cluster, such as the other site's mirror.
+external:
+  # The nodes tell all callers, and each other, to use POD.DOMAIN:7101. These names must resolve here and at the callers.
+  domain: ""
+  # LoadBalancer or ClusterIP: a service for each node, with the name of its pod and only the client port.
+  serviceType: ""
+  # Annotations of those services. {name} stands for the service's name, and {host} for NAME.DOMAIN.
+  annotations: {}
+  # The networks that a load balancer accepts, for example: ["10.1.0.0/16"]
+  sourceRanges: []
+
+# The StatefulSet's strategy for the nodes, for example { type: OnDelete } to restart each pod yourself.
+updateStrategy: {}
+
+# A job that refuses an upgrade or a rollback if it could cost a group its majority. To skip it once, give helm the
+# option --no-hooks. It calls the nodes at port 7301, and needs no credentials.
+upgradeCheck:
+  enabled: true
+  # How long it waits for the cluster to become safe.
+  waitSeconds: 60
+  # More options of `quorate upgrade check`, for example ["--keep=10.0.0.9"] for a member outside Kubernetes.
+  extraArgs: []
+  # Those of the nodes, if empty.
+  nodeSelector: {}
+  tolerations: []
+
+# The values from here to extraVolumeMounts concern the nodes. `gateway`, `gateway.kafka`, `archive.archiver`, `mirror` and
+# `admin` accept the same ones, and `resources`, for their own pods. So does `upgradeCheck`, but it creates no account.
 podAnnotations: {}
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+serviceAccount:
+  create: false
+  # If empty, the name of the workload with `create`, and otherwise the namespace's default account.
+  name: ""
+  # For example, the cloud role of the account that is created.
+  annotations: {}
+# As in a pod. A variable here replaces one of the chart's.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# A pod in which `quorate` acts as an administrator: kubectl exec deployment/RELEASE-admin -- quorate status
+admin:
+  enabled: false
+  # A secret with tls.crt and tls.key: a client certificate whose common name is one of tls.administrators.
+  certificateSecret: ""
+  # Or a secret with the key `token`.
+  tokenSecret: ""
+
+# PodMonitors of the Prometheus operator, for the jobs `quorate` and `quorate-services`.
+podMonitor:
+  enabled: false
+  # The labels by which your Prometheus selects monitors.
+  labels: {}
+  # The label `cluster` of all metrics. NAMESPACE/RELEASE, if empty.
+  cluster: ""
+  interval: 15s
 
 # The HTTP gateway, as the service RELEASE-gateway at port 7180. It speaks no TLS to its callers, and has no
-# credentials of its own. Of the values above, only `image` and `tls.secret` apply to its pods.
+# credentials of its own. Of `tls.secret`, the pods of all services get only ca.crt.
 gateway:
   enabled: false
   replicas: 2
   # Whether callers without a token are refused. If null, they are when tls.secret is set; tokens need TLS.
   requireToken: null
+  # How long a pod that is being stopped still serves, so that Kubernetes can take it out of the service first.
+  stopDelaySeconds: 5
   # More options of `quorate gateway`, for example: ["--allow-origin=https://app.example.com", "--timeout=30s"]
   extraArgs: []
   resources:
@@ -59,6 +131,39 @@ gateway:
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
+
+  # Gateways for Kafka clients, with the bootstrap service RELEASE-kafka at port 9092. They are pods of their own, and none
+  # of the other values of `gateway` applies to them.
+  kafka:
+    enabled: false
+    replicas: 2
+    # A secret with the key `token`, for a cluster with tls.administrators. The token's principal needs
+    # `read,append,create,fence,trim,configure:_kafka/*`, `observe`, `view` on all logs for the metrics of consumer lag,
+    # and `delegate` if clients have certificates.
+    tokenSecret: ""
+    # Whether clients must authenticate. If null, they must when tls.secret is set. With false, anybody who reaches the
+    # port acts with the gateway's token.
+    requireToken: null
+    # A secret with tls.crt, tls.key and ca.crt, for TLS to clients. The certificate has to be for the names
+    # RELEASE-kafka.NAMESPACE.svc and *.RELEASE-kafka-brokers.NAMESPACE.svc, or for *.DOMAIN with external.domain.
+    certificateSecret: ""
+    # A secret with the ca.crt of that certificate, if its own secret has none.
+    caSecret: ""
+    transactions: false
+    # For clients outside Kubernetes, like `external` above. All clients are told to use POD.DOMAIN:9092. The bootstrap
+    # service gets the same type and annotations as the services of the pods.
+    external:
+      domain: ""
+      serviceType: ""
+      annotations: {}
+      sourceRanges: []
+    stopDelaySeconds: 5
+    # More options of `quorate gateway`, for example: ["--kafka-session-timeout=10s"]
+    extraArgs: []
+    resources:
+      requests:
+        cpu: 250m
+        memory: 512Mi
 
 # Where the backup is: either `url` or `claim`. Nothing uses it unless `archiver` or `reads` is enabled.
 archive:
@@ -83,6 +188,8 @@ archive:
     enabled: false
     # A secret with the key `credentials`: the bucket's keys, in the format of ~/.aws/credentials.
     credentialsSecret: ""
+    # Or get the keys from the cloud, with the role of the pod's service account.
+    instanceCredentials: false
     # A secret with the key `token`, for a cluster with tls.administrators. Create it once the cluster runs; the pod
     # waits for it. The token's principal needs `read` and `configure` on all logs, and `access` to archive the
     # hashes of tokens with --tokens.
@@ -103,6 +210,7 @@ archive:
     enabled: false
     # As above. These keys only need to read.
     credentialsSecret: ""
+    instanceCredentials: false
 
 # Pods of `quorate mirror run`, for links between this cluster and others. Create each link with
 # `quorate mirror create` first.

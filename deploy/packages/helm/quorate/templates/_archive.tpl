@@ -1,10 +1,14 @@
 {{- /*
 What a pod needs to reach the archive, as YAML with the lists `env`, `mounts` and `volumes`. Arguments: `archive` (the
-values), `credentials` (a secret's name), and `writes`, which is true for the archiver and false for a node.
+values), `user` (the values `archive.archiver` or `archive.reads`), and `writes`, which is true for the archiver.
 */ -}}
 {{- define "quorate.archive" -}}
 {{- $archive := .archive -}}
 {{- $s3 := $archive.s3 | default dict -}}
+{{- $credentials := .user.credentialsSecret -}}
+{{- if and $credentials .user.instanceCredentials -}}
+{{- fail "set either credentialsSecret or instanceCredentials" -}}
+{{- end -}}
 {{- if eq (empty $archive.url) (empty $archive.claim) -}}
 {{- fail "set either archive.url or archive.claim" -}}
 {{- end -}}
@@ -33,8 +37,11 @@ env:
   {{- if $s3.caSecret }}
   - { name: QUORATE_ARCHIVE_S3_CA, value: /etc/quorate/archive-ca/ca.crt }
   {{- end }}
-  {{- if .credentials }}
+  {{- if $credentials }}
   - { name: QUORATE_ARCHIVE_S3_CREDENTIALS, value: /etc/quorate/archive-keys/credentials }
+  {{- end }}
+  {{- if .user.instanceCredentials }}
+  - { name: QUORATE_ARCHIVE_S3_INSTANCE_CREDENTIALS, value: "true" }
   {{- end }}
 mounts:
   {{- if $archive.claim }}
@@ -43,7 +50,7 @@ mounts:
   {{- if $s3.caSecret }}
   - { name: archive-ca, mountPath: /etc/quorate/archive-ca, readOnly: true }
   {{- end }}
-  {{- if .credentials }}
+  {{- if $credentials }}
   - { name: archive-keys, mountPath: /etc/quorate/archive-keys, readOnly: true }
   {{- end }}
 volumes:
@@ -53,7 +60,7 @@ volumes:
   {{- with $s3.caSecret }}
   - { name: archive-ca, secret: { secretName: {{ quote . }}, items: [{ key: ca.crt, path: ca.crt }] } }
   {{- end }}
-  {{- with .credentials }}
+  {{- with $credentials }}
   - name: archive-keys
     secret: { secretName: {{ quote . }}, defaultMode: 0440, items: [{ key: credentials, path: credentials }] }
   {{- end }}

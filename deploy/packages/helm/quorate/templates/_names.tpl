@@ -34,6 +34,30 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ include "quorate.release" . }}
 {{- end -}}
 
+{{- define "quorate.kafka.name" -}}
+{{ include "quorate.name" . }}-kafka
+{{- end -}}
+
+{{- define "quorate.kafka.selector" -}}
+app.kubernetes.io/name: quorate-kafka
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
+
+{{- define "quorate.kafka.labels" -}}
+{{ include "quorate.kafka.selector" . }}
+{{ include "quorate.release" . }}
+{{- end -}}
+
+{{- define "quorate.admin.selector" -}}
+app.kubernetes.io/name: quorate-admin
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
+
+{{- define "quorate.upgradeCheck.selector" -}}
+app.kubernetes.io/name: quorate-upgrade-check
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
+
 {{- define "quorate.archiver.selector" -}}
 app.kubernetes.io/name: quorate-archiver
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -51,23 +75,27 @@ app.kubernetes.io/component: {{ quote .link }}
 {{ include "quorate.name" . }}.{{ .Release.Namespace }}.svc
 {{- end -}}
 
-{{- /* The client addresses of all nodes, each after the given prefix. */ -}}
-{{- define "quorate.addresses" -}}
-{{- $root := .root -}}
-{{- $prefix := .prefix -}}
-{{- $all := list -}}
-{{- range $n := until (int $root.Values.replicas) -}}
-{{- $all = append $all (printf "%s%s-%d.%s:7101" $prefix (include "quorate.name" $root) $n (include "quorate.domain" $root)) -}}
-{{- end -}}
-{{- join "," $all -}}
+{{- /* The same in the address that a node gives to clients. */ -}}
+{{- define "quorate.advertisedDomain" -}}
+{{ (.Values.external).domain | default (include "quorate.domain" .) }}
 {{- end -}}
 
-{{- /* The variables with which the program `quorate` finds and trusts the nodes. */ -}}
-{{- define "quorate.clientEnvironment" -}}
-{{- if .Values.tls.secret -}}
-- { name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (dict "root" . "prefix" "") | quote }} }
-- { name: QUORATE_CA, value: /etc/quorate/tls/ca.crt }
-{{- else -}}
-- { name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (dict "root" . "prefix" "http://") | quote }} }
+{{- /* The first `count` pods of the nodes, each between a `prefix` and a `suffix`, separated by commas. */ -}}
+{{- define "quorate.pods" -}}
+{{- $pods := list -}}
+{{- range $ordinal := until (int .count) -}}
+{{- $pod := printf "%s-%d" (include "quorate.name" $.root) $ordinal -}}
+{{- $pods = append $pods (print ($.prefix | default "") $pod ($.suffix | default "")) -}}
 {{- end -}}
+{{- join "," $pods -}}
+{{- end -}}
+
+{{- /* The client addresses of the first `count` nodes in a `domain`. */ -}}
+{{- define "quorate.addresses" -}}
+{{- include "quorate.pods" (dict "root" .root "count" .count "suffix" (printf ".%s:7101" .domain)) -}}
+{{- end -}}
+
+{{- /* The host of a listener on all addresses of its pod. */ -}}
+{{- define "quorate.anyHost" -}}
+{{- if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end -}}
 {{- end -}}

@@ -1,5 +1,9 @@
 {{- /* The values have no `mirror` after `helm upgrade --reuse-values` from a chart without it. */ -}}
 {{- $mirror := .Values.mirror | default dict -}}
+{{- /* The pods of all links have one service account. */ -}}
+{{- $common := dict "root" . "own" $mirror "name" (printf "%s-mirror" (include "quorate.name" .)) -}}
+{{- $replicas := hasKey $mirror "replicas" | ternary $mirror.replicas 1 | int -}}
+{{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "tokenSecret" $mirror.tokenSecret) -}}
 {{- range $mirror.links }}
 {{- if not (and .name .fromSecret) -}}
 {{- fail "each of mirror.links needs a name and a fromSecret" -}}
@@ -13,78 +17,51 @@
 {{- /* Kubernetes allows fewer characters in names than Quorate does. */ -}}
 {{- $link := regexReplaceAll "[^a-z0-9]+" (toString .name | lower) "-" | trunc 63 | trimAll "-" -}}
 {{- $selector := include "quorate.mirror.selector" (dict "root" $ "link" $link) }}
+{{- $name := printf "%s-%s" $common.name $link }}
+{{- $workload := dict "root" $ "own" $mirror "name" $name "selector" $selector }}
+{{- $mount := dict "name" "from" "mountPath" "/etc/quorate/from" "readOnly" true }}
+{{- $volume := dict "name" "from" "secret" (dict "secretName" (toString .fromSecret) "defaultMode" 0440) }}
+{{- $from := dict "mounts" (list $mount) "volumes" (list $volume) | toYaml }}
+{{- $separate := and $.Values.separateMachines (gt $replicas 1) }}
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "quorate.name" $ }}-mirror-{{ $link }}
+  name: {{ $name }}
   labels:
     {{- $selector | nindent 4 }}
     {{- include "quorate.release" $ | nindent 4 }}
 spec:
-  replicas: {{ hasKey $mirror "replicas" | ternary $mirror.replicas 1 | int }}
+  replicas: {{ $replicas }}
+  {{- if $separate }}
+  # An additional pod might find no machine.
+  strategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 0, maxUnavailable: 1 } }
+  {{- end }}
   selector:
     matchLabels: {{- $selector | nindent 6 }}
   template:
-    metadata:
-      labels: {{- $selector | nindent 8 }}
-      {{- with $mirror.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+    metadata: {{- include "quorate.pod.metadata" $workload | nindent 6 }}
     spec:
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      {{- with $.Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- include "quorate.pod.spec" $common | nindent 6 }}
+      {{- if $separate }}
+      {{- include "quorate.pod.separate" $selector | nindent 6 }}
       {{- end }}
-      {{- with $mirror.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $mirror.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        seccompProfile: { type: RuntimeDefault }
+      {{- include "quorate.pod.spread" $workload | nindent 6 }}
       containers:
-        # It has no port, and so no probes. If it stalls, the nodes raise the alarm link_behind.
         - name: mirror
-          image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          {{- include "quorate.container" $workload | nindent 10 }}
           command: [/usr/bin/quorate, mirror, run, {{ quote .name }}, --from, /etc/quorate/from/from.toml]
-          {{- with $mirror.extraArgs }}
-          args: {{- toStrings . | toYaml | nindent 12 }}
-          {{- end }}
-          env:
-            {{- include "quorate.clientEnvironment" $ | nindent 12 }}
-            {{- if $mirror.tokenSecret }}
-            - { name: QUORATE_TOKEN_FILE, value: /etc/quorate/token/token }
+          args:
+            - --metrics={{ include "quorate.anyHost" $ }}:7382
+            {{- range $mirror.extraArgs }}
+            - {{ quote . }}
             {{- end }}
-          {{- with $mirror.resources }}
-          resources: {{- toYaml . | nindent 12 }}
-          {{- end }}
-          volumeMounts:
-            - { name: from, mountPath: /etc/quorate/from, readOnly: true }
-            {{- if $.Values.tls.secret }}
-            - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
-            {{- end }}
-            {{- if $mirror.tokenSecret }}
-            - { name: token, mountPath: /etc/quorate/token, readOnly: true }
-            {{- end }}
-      volumes:
-        - { name: from, secret: { secretName: {{ quote .fromSecret }}, defaultMode: 0440 } }
-        {{- with $.Values.tls.secret }}
-        # Only the authority's certificate: with the key in this secret, the mirror could act as a node.
-        - { name: tls, secret: { secretName: {{ quote . }}, items: [{ key: ca.crt, path: ca.crt }] } }
-        {{- end }}
-        {{- with $mirror.tokenSecret }}
-        - { name: token, secret: { secretName: {{ quote . }}, defaultMode: 0440, items: [{ key: token, path: token }] } }
-        {{- end }}
+          ports:
+            - { name: metrics, containerPort: 7382 }
+          {{- include "quorate.container.probes" $ | nindent 10 }}
+      {{- include "quorate.pod.inputs" (dict "own" $mirror "parts" (list $from $client)) | indent 6 }}
+{{- include "quorate.serviceBudget" $workload }}
+{{- end }}
+{{- if $mirror.links }}
+{{- include "quorate.account" $common }}
 {{- end }}

@@ -12,3 +12,19 @@ spec:
     - { name: client, port: 7101, targetPort: client }
     - { name: peer, port: 7201, targetPort: peer }
     - { name: http, port: 7301, targetPort: http }
+{{- $external := .Values.external | default dict }}
+{{- if $external.serviceType }}
+{{- if not $external.domain }}
+{{- fail "external.serviceType needs external.domain: callers are redirected to the nodes by name" }}
+{{- end }}
+{{- $isClosed := and .Values.tls.secret .Values.tls.administrators }}
+{{- if and (eq $external.serviceType "LoadBalancer") (not $isClosed) (not $external.sourceRanges) }}
+{{- fail "load balancers would open the nodes to anybody: set tls.secret and tls.administrators, or external.sourceRanges" }}
+{{- end }}
+{{- $service := dict "external" $external "port" 7101 "portName" "client" "onePod" true }}
+{{- $_ := set $service "labels" (include "quorate.labels" .) }}
+{{- $_ := set $service "selector" (include "quorate.selector" .) }}
+{{- range $ordinal := until (int .Values.replicas) }}
+{{- include "quorate.externalService" (set $service "name" (printf "%s-%d" (include "quorate.name" $) $ordinal)) }}
+{{- end }}
+{{- end }}

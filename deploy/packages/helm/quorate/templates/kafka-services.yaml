@@ -1,0 +1,48 @@
+{{- $kafka := (.Values.gateway).kafka | default dict -}}
+{{- if $kafka.enabled -}}
+{{- $name := include "quorate.kafka.name" . -}}
+{{- $labels := include "quorate.kafka.labels" . -}}
+{{- $selector := include "quorate.kafka.selector" . -}}
+{{- $external := $kafka.external | default dict -}}
+# Gives each gateway its address. Clients hear of a gateway before Kubernetes sees that it is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-brokers
+  labels: {{- $labels | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- $selector | nindent 4 }}
+  ports:
+    - { name: kafka, port: 9092, targetPort: kafka }
+{{- if $external.serviceType }}
+{{- if not $external.domain }}
+{{- fail "gateway.kafka.external.serviceType needs gateway.kafka.external.domain: clients call each gateway by name" }}
+{{- end }}
+{{- $isClosed := and .Values.tls.administrators $kafka.certificateSecret (include "quorate.kafka.requiresToken" .) }}
+{{- if and (eq $external.serviceType "LoadBalancer") (not $isClosed) (not $external.sourceRanges) }}
+{{- fail "load balancers would open Kafka to anybody: set tls.administrators and gateway.kafka.certificateSecret and require tokens, or set gateway.kafka.external.sourceRanges" }}
+{{- end }}
+{{- $service := dict "external" $external "labels" $labels "selector" $selector "port" 9092 "portName" "kafka" }}
+{{- /* The bootstrap service, and one for each pod. */}}
+{{- include "quorate.externalService" (set $service "name" $name) }}
+{{- $_ := set $service "onePod" true }}
+{{- range $ordinal := until (include "quorate.kafka.replicas" . | int) }}
+{{- include "quorate.externalService" (set $service "name" (printf "%s-%d" $name $ordinal)) }}
+{{- end }}
+{{- else }}
+---
+# The bootstrap service, which leads to any gateway that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  type: ClusterIP
+  selector: {{- $selector | nindent 4 }}
+  ports:
+    - { name: kafka, port: 9092, targetPort: kafka }
+{{- end }}
+{{- end }}
