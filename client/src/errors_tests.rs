@@ -18,6 +18,7 @@ fn packed(detail: &wire::ErrorDetail, type_url: &str) -> Status {
 #[test]
 fn a_detail_says_everything() {
     let detail = wire::ErrorDetail {
+        archive_failure: wire::ArchiveFailure::Slow.into(),
         kind: wire::ErrorKind::NotLeader.into(),
         retryable: true,
         effect: wire::Effect::None.into(),

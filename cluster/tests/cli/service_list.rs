@@ -1,14 +1,17 @@
 //! `quorate status` and the status page list the services that run.
 
 use quorate_client::{Client, ClientBuilder, Endpoint, Error, ErrorKind, ServiceKind, Transport};
+use quorate_local::Process;
 use quorate_proto::admin::v1::{ReportServiceRequest, ServiceReport};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use crate::{
     cluster::{Cluster, TIMEOUT, text},
+    gateway::client::Gateway as HttpGateway,
+    kafka::harness::Gateway as KafkaGateway,
     placement_status::page,
-    sites::block_on,
+    sites::{Site, block_on},
 };
 
 /// The status may report trouble meanwhile.
@@ -82,4 +85,29 @@ fn only_principals_are_listed_on_a_secured_cluster() {
     assert_eq!(listed(&cluster)[0]["principal"], "copier");
     // It exits with 0: a service that is gone doesn't make the cluster unhealthy.
     assert!(cluster.ok(&["status"]).contains(" ago  silent"));
+}
+
+#[test]
+fn each_service_is_listed_until_it_is_stopped_on_purpose() {
+    let (source, copy) = Site::pair();
+    source.ok(&["log", "create", "orders"]);
+    let mut mirror = copy.mirror("dr", &source, "orders");
+    let http = HttpGateway::start(&source, &[]);
+    let kafka = KafkaGateway::start(&source, &[]);
+    let folder = source.path("archive");
+    let mut archiver = Process::new(source.path("archiver.log"));
+    archiver.start(source.command(&["archive", "run", "--to", folder.to_str().unwrap()])).unwrap();
+    let kinds = |cluster: &Cluster| -> Vec<Value> {
+        listed(cluster).as_array().unwrap().iter().map(|service| service["kind"].clone()).collect()
+    };
+    source.wait("all four services", |site| kinds(site) == ["http", "kafka", "archiver", "mirror"]);
+    assert_eq!(listed(&source)[1]["name"], kafka.address);
+    copy.wait("the mirror at its own site", |site| listed(site)[0]["name"] == "dr");
+
+    drop(kafka);
+    assert_eq!(http.end(), Some(0));
+    mirror.stop();
+    assert!(block_on(archiver.stop(TIMEOUT)).unwrap().success());
+    source.wait("only the gateway that was killed", |site| kinds(site) == ["kafka"]);
+    copy.wait("no service", |site| kinds(site).is_empty());
 }

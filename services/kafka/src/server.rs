@@ -12,11 +12,7 @@ use quorate_kit::{
     sdk,
     service::{Service, Site},
 };
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::watch,
-    time,
-};
+use tokio::{net::TcpStream, sync::watch, time};
 
 use crate::{
     args::KafkaArgs,
@@ -57,7 +53,7 @@ pub fn run<'a>(
         let cannot_listen = |why: std::io::Error| {
             Failure::refused(format!("can't listen on {address}: {}", sdk::plain(&why.to_string())))
         };
-        let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+        let listener = quorate_kit::listen::bind(address).map_err(cannot_listen)?;
         let address = listener.local_addr().map_err(cannot_listen)?;
         let advertised = args.advertise.clone().or_else(|| address.to_string().parse().ok());
         let advertised = advertised.ok_or_else(|| {
@@ -68,6 +64,7 @@ pub fn run<'a>(
         let starting = async {
             service.wait_for_credentials(global, Site::Own).await;
             service.watch_cluster(global, Site::Own);
+            service.announce(global, &advertised.to_string());
             let tls = start::open_tls(args, global, &advertised.host, &service).await?;
             let sorted = sort_endpoints(global).await;
             let own = sdk::listening_client(&sorted, |_| {})?;
