@@ -273,7 +273,7 @@ async fn look_up(call: &Call, subscription: &Subscription) -> Result<Lookup, Ref
             }
             Err(error) => {
                 let text = format!("can't look up a topic for a group; retrying: {error}");
-                call.gateway.reporter.remind(&text);
+                call.gateway.service.remind(&text);
                 lookup.is_partial = true;
             }
         }

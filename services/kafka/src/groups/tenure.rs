@@ -99,7 +99,7 @@ pub(super) async fn should_retry_leave(call: &Call, group: &str) -> bool {
         sleep(RETRY_AFTER).await;
         return true;
     }
-    gateway.reporter.remind(&format!(
+    gateway.service.remind(&format!(
         "a member could not leave the group \"{group:.200}\", which has no coordinator at the moment. \
          Unless it tries again, its partitions wait until its session expires"
     ));

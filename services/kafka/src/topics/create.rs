@@ -80,7 +80,7 @@ pub(super) fn warn_if_left_at_origin(call: &Call, name: &str) -> Option<String> 
          the one that has taken over. It has no mirror, and is unavailable without that site. Choose \
          a name that the link's patterns cover"
     );
-    call.gateway.reporter.remind(&format!("warning: {warning}"));
+    call.gateway.service.remind(&format!("warning: {warning}"));
     Some(warning)
 }
 

@@ -112,7 +112,7 @@ async fn attempt(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Result<Finish
             let table = entry.table.name();
             let why = refusal.message;
             let text = format!("can't clean up after a transaction in {table}; retrying: {why}");
-            gateway.reporter.remind(&text);
+            gateway.service.remind(&text);
         }
         pending::<Infallible>().await
     };

@@ -102,7 +102,7 @@ fn report(call: &Call, id: &str, refusal: &Refusal) {
     match refusal.error {
         ResponseError::ConcurrentTransactions => {}
         // Every producer gets this when its gateway changes, so the line names no id.
-        ResponseError::CoordinatorLoadInProgress => call.gateway.reporter.remind(&format!(
+        ResponseError::CoordinatorLoadInProgress => call.gateway.service.remind(&format!(
             "asked a transactional producer at {peer} to repeat a request on the same connection, \
              to prove that it is not a delayed one. Most clients do that automatically. One that \
              fails with COORDINATOR_LOAD_IN_PROGRESS must call InitProducerId before each transaction"

@@ -182,7 +182,7 @@ async fn refresh(gateway: &Gateway) -> Result<(), Error> {
     let here = Stored::read(site).await?;
     gateway.defaults.note(here.settings.clone());
     for why in &here.ignored {
-        gateway.reporter.remind(&format!("ignoring a stored default for topics: {why}"));
+        gateway.service.remind(&format!("ignoring a stored default for topics: {why}"));
     }
     for other in gateway.sites.away_from(home) {
         let there = match Stored::read(&other).await {
