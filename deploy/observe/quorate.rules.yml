@@ -672,7 +672,7 @@ groups:
             expires in {{ $value | humanizeDuration }}
           description: >-
             After that, its connections fail. Renew it and replace the files; the service reads them again
-            automatically. See docs/security.md#renewing.
+            automatically. See docs/rotation.md#a-client-certificate.
 
       - alert: QuorateServiceCredentialExpiresNow
         expr: quorate_service_credential_expiry_timestamp_seconds - time() < 2 * 86400
@@ -684,7 +684,7 @@ groups:
             expires within two days
           description: >-
             After that, its connections fail. Renew it now and replace the files; the service reads them again
-            automatically. See docs/security.md#renewing.
+            automatically. See docs/rotation.md#a-client-certificate.
 
       - alert: QuorateServiceRestarts
         expr: changes(quorate_service_start_timestamp_seconds[30m]) > 2
