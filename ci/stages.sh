@@ -90,7 +90,7 @@ stage_format() {
 stage_scripts() {
   if apt_install shellcheck:shellcheck; then
     shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,licences,rust-tests}.sh ci/test-deps/check.sh \
-      deploy/package.sh client/python/wheels.sh \
+      deploy/package.sh deploy/systemd/quorate-unit client/python/wheels.sh \
       ci/tests/*.sh cluster/{prebuilt,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'

@@ -125,6 +125,8 @@ make_debian() {
   completions "$root/usr/share"
   manual_pages "$root/usr/share"
   install -D "$stage/bin/quorate" "$root/usr/bin/quorate"
+  install -D "$ROOT/deploy/systemd/quorate-unit" "$root/usr/bin/quorate-unit"
+  debian_unit "$root" quorate-credentials.service
   debian_unit "$root" quorate-gateway.service
   debian_unit "$root" quorate-archive.service
   debian_unit "$root" quorate-mirror@.service
@@ -172,7 +174,7 @@ make_tarball() {
   local name root
   name=quorate-$VERSION-linux-$(uname -m)
   root=$stage/tarball/$name
-  install -Dt "$root/bin" "$stage/bin/"*
+  install -Dt "$root/bin" "$stage/bin/"* "$ROOT/deploy/systemd/quorate-unit"
   completions "$root/share"
   manual_pages "$root/share"
   install -Dm644 -t "$root/systemd" "$ROOT"/deploy/systemd/*.service

@@ -11,9 +11,9 @@ Usage: deploy/packages/check.sh [--full]
 
 Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
 Boots a bare Debian in a folder, installs the Debian packages there, runs a node, the gateway, the archiver and a
-mirror, upgrades, purges and installs them again. Runs the container image as the pods of the Helm chart and as the
-services of the Compose file. Runs quorate dev from the tarball, the Debian packages and the image. Checks the chart,
-the systemd units and what the programs need of a system.
+mirror, replaces their credentials, upgrades, purges and installs them again. Runs the container image as the pods of
+the Helm chart and as the services of the Compose file. Runs quorate dev from the tarball, the Debian packages and the
+image. Checks the chart, the systemd units, the licence texts and what the programs need of a system.
 
 Needs root on Debian. Installs the tools that are missing, changes nothing else on this machine, and says what could
 not be tested.
@@ -49,9 +49,12 @@ out=$work/packages
 # quietly COMMAND...: shows its output only if it fails.
 quietly() { "$@" >"$work/log" 2>&1 || { tail -n 40 "$work/log" >&2; die "failed: $*"; }; }
 
+# has_licences FOLDER
+has_licences() { [[ -s $1/LICENSE ]] && grep -qF rocksdb/LICENSE.Apache "$1/LICENSES-THIRD-PARTY.txt"; }
+
 install_tools() {
   local missing=() tool
-  for tool in binutils:readelf iproute2:ip mmdebstrap openssl runc skopeo umoci unzip; do
+  for tool in binutils:readelf iproute2:ip kcat mmdebstrap openssl runc skopeo umoci unzip; do
     command -v "${tool#*:}" >/dev/null || missing+=("${tool%:*}")
   done
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
@@ -66,7 +69,8 @@ install_tools() {
 make_tree() {
   local sources=(/etc/apt/sources.list /etc/apt/sources.list.d/{debian,ubuntu}.sources) file found=()
   for file in "${sources[@]}"; do [[ ! -s $file ]] || found+=("$file"); done
-  mmdebstrap --quiet --variant=essential --include="adduser,libstdc++6,systemd-sysv,dbus,curl${full:+,prometheus}" \
+  local included=adduser,libstdc++6,systemd-sysv,dbus,curl,kcat,openssl${full:+,prometheus}
+  mmdebstrap --quiet --variant=essential --include="$included" \
     --dpkgopt=force-unsafe-io "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$work/tree" "${found[@]}"
 }
 
@@ -79,7 +83,7 @@ boot_tree() {
   # Where systemd runs, it wants to know about the machine.
   [[ -d /run/systemd/system ]] || options=(--register=no --keep-unit)
   LD_LIBRARY_PATH=$(dirname "$(find "$extracted" -name 'libsystemd-shared-*.so')") \
-    timeout -k 5 400 "$extracted/usr/bin/systemd-nspawn" --directory "$work/tree" --boot --private-network \
+    timeout -k 5 900 "$extracted/usr/bin/systemd-nspawn" --directory "$work/tree" --boot --private-network \
     --machine "quorate-check-$$" "${options[@]}" </dev/null >"$work/boot.log" 2>&1 || true
   # It leaves empty folders where systemd does not run.
   rmdir /run/systemd/nspawn/{locks,propagate} /run/systemd/nspawn 2>/dev/null || true
@@ -138,7 +142,10 @@ check_tarball() {
     [[ -s $work/tarball/systemd/$unit.service && -s $work/tarball/default/${unit%@} ]] ||
       die "the tarball lacks the unit $unit or its settings"
   done
-  needed=$(readelf -V "$work"/tarball/bin/* | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
+  [[ -s $work/tarball/systemd/quorate-credentials.service && -x $work/tarball/bin/quorate-unit ]] ||
+    die "the tarball lacks the helper of its units"
+  has_licences "$work/tarball" || die "the tarball lacks licence texts"
+  needed=$(readelf -V "$work"/tarball/bin/quorate{,-node} | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
   newest=$(grep -oP '^GLIBC_\K.*' <<<"$needed" | tail -n 1)
   if grep -q '^GLIBCXX_' <<<"$needed"; then
     info "these programs were built for tests, so they don't bring their C++ library"
@@ -147,6 +154,16 @@ check_tarball() {
   fi
   quietly "$work/tarball/bin/quorate" dev -- "$work/tarball/bin/quorate" log create users --table
   good "tarball: its programs need glibc $newest"
+}
+
+# Compose reads the file without a daemon.
+check_compose_file() {
+  if ! use_tool docker-compose; then
+    untested "Compose file" "docker-compose is not installed, and $WHY_NOT_PREBUILT"
+    return
+  fi
+  quietly docker-compose --file "$work/tarball/compose/compose.yaml" config
+  good "Compose file: valid"
 }
 
 # ---- container image and chart ------------------------------------------------------------------
@@ -228,6 +245,9 @@ check_image() {
   umoci unpack --image "$work/image/layout:check" "$work/image/bundle"
   openssl x509 -noout -in "$work/image/bundle/rootfs/etc/ssl/certs/ca-certificates.crt" ||
     die "the image trusts no authority, so it can't reach S3"
+  local documents=$work/image/bundle/rootfs/usr/share/doc
+  has_licences "$documents/quorate" || die "the image lacks licence texts"
+  [[ -s $documents/libc6/copyright && -s $documents/libgcc-s1/copyright ]] || die "the image lacks Debian's licences"
   # A pod that has lost its volume would wait for ten minutes.
   render --set "$all" --set 'settings.membership\.replace_after_s=2'
   with_image pods.py open "$manifest"
@@ -264,6 +284,7 @@ tree=$!
 "$ROOT/deploy/package.sh" --bin-dir "$BIN_DIR" --out "$out" --fast
 title "Using them"
 check_tarball
+check_compose_file
 check_chart_and_image
 wait "$tree" && made=yes || made=no
 tree=''

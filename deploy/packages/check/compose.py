@@ -5,14 +5,36 @@ Usage: compose.py FILE BUNDLE    see containers.py
 
 import os
 import pathlib
+import re
+import subprocess
 import sys
 from typing import Any
 
 import yaml
-from containers import Container, Network, network, wait_for
+from containers import Container, Network, network, run, wait_for
+
+HTTP_PORT = 7180
+KAFKA_PORT = 9092
+METRICS_PORT = 7380
+METRIC_OF_JOB = {"quorate": "quorate_build_info", "quorate-services": "quorate_service_info"}
+
+Service = dict[str, Any]
 
 
-def create(net: Network, name: str, service: dict[str, Any]) -> Container:
+def read_services(file: pathlib.Path) -> dict[str, Service]:
+    """The services with Quorate's image, for a user who has set no variable."""
+    text = re.sub(r"\$\{\w+:-([^}]*)\}", r"\1", file.read_text())
+    services = yaml.safe_load(text)["services"]
+    for name, service in services.items():
+        assert service["restart"] == "unless-stopped", f"{name} would stay down after Docker has restarted"
+        for published in service.get("ports", []):
+            assert published.startswith("127.0.0.1:"), f"other machines could use {name}"
+    for port in (HTTP_PORT, KAFKA_PORT):
+        assert f"127.0.0.1:{port}:{port}" in services["gateway"]["ports"]
+    return {name: service for name, service in services.items() if service["image"].startswith("quorate:")}
+
+
+def create(net: Network, name: str, service: Service) -> Container:
     container = Container(net, name, name)
     container.configure(service.get("entrypoint"), service.get("command", []), service["environment"])
     for volume in service.get("volumes", []):
@@ -25,26 +47,91 @@ def create(net: Network, name: str, service: dict[str, Any]) -> Container:
     return container
 
 
-def main(file: pathlib.Path, bundle: pathlib.Path) -> None:
-    services = yaml.safe_load(file.read_text())["services"]
-    [published] = services["gateway"]["ports"]
-    address, _, target = published.split(":")
-    assert address == "127.0.0.1", "other machines could use the open cluster"
-    port = int(target)
+def is_healthy(container: Container, service: Service) -> bool:
+    form, *command = service["healthcheck"]["test"]
+    assert form == "CMD", "the image has no shell"
+    return subprocess.run(["runc", "exec", container.id, *command], check=False, capture_output=True).returncode == 0
 
-    with network(bundle) as net:
-        ours = {name: create(net, name, one) for name, one in services.items() if one["image"].startswith("quorate:")}
-        for container in ours.values():
+
+def is_ready(gateway: Container) -> bool:
+    assert gateway.process.poll() is None, "the gateway has exited"
+    return gateway.request(METRICS_PORT, "GET", "/readyz")[0] == 200
+
+
+def kcat(gateway: Container, *options: str, input: str | None = None) -> str:
+    """In the gateway's network, 127.0.0.1 leads to the gateway, as the published port does on the host."""
+    client = ["timeout", "60", "kcat", "-b", f"127.0.0.1:{KAFKA_PORT}", "-t", "orders", *options]
+    return run("nsenter", f"--net=/run/netns/{gateway.name}", *client, input=input)
+
+
+def start(services: dict[str, Service], containers: dict[str, Container]) -> None:
+    """Starts the containers in the order of their dependencies."""
+    needed = services["gateway"]["depends_on"]
+    assert needed == {name: {"condition": "service_healthy"} for name in services if name != "gateway"}
+    first, *others = [containers[name] for name in needed]
+    first.start()
+    wait_for("a node runs alone", lambda: first.request(7301, "GET", "/livez")[0] == 200)
+    assert not is_healthy(first, services[first.name]), "a node is healthy before there is a cluster"
+    for node in others:
+        node.start()
+    wait_for("all nodes are healthy", lambda: all(is_healthy(containers[name], services[name]) for name in needed))
+    containers["gateway"].start()
+    wait_for("the gateway is ready", lambda: is_ready(containers["gateway"]))
+
+
+def use(containers: dict[str, Container]) -> None:
+    gateway = containers["gateway"]
+    assert gateway.request(HTTP_PORT, "PUT", "/v1/logs/orders")[0] in (200, 201)
+    status, body = gateway.append_over_http(HTTP_PORT, "first order")
+    assert status == 200, (status, body)
+    assert f"at 127.0.0.1:{KAFKA_PORT}" in kcat(gateway, "-L")
+    kcat(gateway, "-P", input="second order\n")
+    assert containers["node1"].execute("quorate", "read", "orders") == "first order\nsecond order\n"
+
+
+def scrape(settings: pathlib.Path, containers: dict[str, Container]) -> None:
+    scraped = set()
+    for job in yaml.safe_load(settings.read_text())["scrape_configs"]:
+        [group] = job["static_configs"]
+        for target in group["targets"]:
+            name, port = target.split(":")
+            status, body = containers[name].request(int(port), "GET", "/metrics")
+            assert status == 200, (target, status, body)
+            assert METRIC_OF_JOB[job["job_name"]] in body, f"{target} is in the wrong job"
+            scraped.add(name)
+    assert scraped == set(containers), f"Prometheus scrapes only {scraped}"
+
+
+def stop(containers: list[Container]) -> None:
+    codes = {container.name: container.stop() for container in containers}
+    assert set(codes.values()) == {0}, f"exit codes: {codes}"
+
+
+def restart_docker(services: dict[str, Service], containers: dict[str, Container]) -> None:
+    """Docker ignores dependencies when it restarts, so the gateway can be the first to run."""
+    gateway = containers["gateway"]
+    survivor = containers["node1"]
+    stop([gateway, containers["node2"], containers["node3"]])
+    wait_for("a node without a majority is unhealthy", lambda: not is_healthy(survivor, services[survivor.name]))
+    stop([survivor])
+    gateway.start()
+    wait_for("the gateway runs alone", lambda: gateway.request(METRICS_PORT, "GET", "/livez")[0] == 200)
+    for container in containers.values():
+        if container is not gateway:
             container.start()
-        gateway = ours["gateway"]
-        nodes = [container for container in ours.values() if container is not gateway]
-        wait_for("all nodes are ready", lambda: all(node.request(7301, "GET", "/readyz")[0] == 200 for node in nodes))
-        wait_for("the gateway creates a log", lambda: gateway.request(port, "PUT", "/v1/logs/orders")[0] in (200, 201))
-        status, body = gateway.append_over_http(port, "first order")
-        assert status == 200, (status, body)
-        assert ours["node1"].execute("quorate", "read", "orders") == "first order\n"
-        codes = {name: container.stop() for name, container in ours.items()}
-        assert set(codes.values()) == {0}, f"exit codes: {codes}"
+    wait_for("the gateway is ready after the nodes have started", lambda: is_ready(gateway))
+    assert kcat(gateway, "-C", "-e") == "first order\nsecond order\n"
+
+
+def main(file: pathlib.Path, bundle: pathlib.Path) -> None:
+    services = read_services(file)
+    with network(bundle) as net:
+        containers = {name: create(net, name, service) for name, service in services.items()}
+        start(services, containers)
+        use(containers)
+        scrape(file.parent / "prometheus.yml", containers)
+        restart_docker(services, containers)
+        stop(list(reversed(containers.values())))
 
 
 main(pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[2]))

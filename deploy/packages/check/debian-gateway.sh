@@ -23,12 +23,12 @@ token=$(quorate access token shop 2>/dev/null)
 sed -i 's/^#QUORATE_ENDPOINTS=.*/QUORATE_ENDPOINTS=127.0.0.1:7101/' "$settings"
 apply systemctl enable quorate-gateway
 restart_gateway
+eventually serves_metrics 7380 http
 apply appends 401
 grep -q 'only callers that send a token' /tmp/response || fail "the gateway itself requires no token"
 apply appends 200 -H "Authorization: Bearer $token"
 apply responds 403 /v1/logs/orders/records -H "Authorization: Bearer $token"
-reads_as "$(gateway_pid)" /run/credentials/quorate-gateway.service/ca.pem ||
-  fail "the gateway can't read its credentials"
+reads_as "$(gateway_pid)" /run/quorate/ca.pem || fail "the gateway can't read its credentials"
 for key in /etc/quorate/{ca,node,client-root}.key; do
   [[ -s $key ]] || fail "there is no $key"
   ! reads_as "$(gateway_pid)" "$key" || fail "the gateway can read $key"
@@ -44,10 +44,18 @@ restart_gateway
 apply appends 200
 [[ $(quorate read web) == $'a line\na line' ]] || fail "wrong records: $(quorate read web)"
 
-step "it restarts after a crash, and stops cleanly"
+step "it restarts after a crash"
 kill -KILL "$(gateway_pid)"
 eventually restarts_of quorate-gateway 1
 eventually responds 200 /
+
+step "it takes a new token while it runs, and stops cleanly"
+before=$(gateway_pid)
+rotate_token quorate-gateway shop /etc/quorate/gateway.token
+apply appends 200
+[[ $(gateway_pid) == "$before" ]] || fail "the gateway was restarted"
+! runuser -u nobody -- cat /run/quorate-credentials/quorate-gateway.service/copies/gateway.token >/dev/null 2>&1 ||
+  fail "every user can read the gateway's token"
 apply systemctl stop quorate-gateway
 [[ $(systemctl show --property Result --value quorate-gateway) == success ]] || fail "it did not stop cleanly"
 restart_gateway

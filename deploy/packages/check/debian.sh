@@ -27,6 +27,22 @@ reads_as() {
   nsenter --target "$1" --mount --setuid "$(stat -c %u "/proc/$1")" --setgid "$(stat -c %g "/proc/$1")" \
     cat "$2" >/dev/null 2>&1
 }
+pid_of() { systemctl show --property MainPID --value "$1"; }
+# serves_metrics PORT SERVICE: whether that service is ready, and reports it on loopback only.
+serves_metrics() {
+  curl -fsS "http://127.0.0.1:$1/metrics" | grep -E "^quorate_service_ready\\{.*service=\"$2\".*\\} 1" &&
+    ! curl -sS "http://127.0.0.2:$1/livez"
+}
+# has_copy UNIT FILE: whether the running service sees that file as it is.
+has_copy() { cmp "$2" "/proc/$(pid_of "$1")/root/run/quorate/${2##*/}"; }
+# rotate_token UNIT PRINCIPAL FILE [COMMAND]: replaces the token, and revokes the old one when the new one has arrived.
+rotate_token() {
+  local old
+  old=$(<"$3")
+  apply "${4:-quorate}" access token "$2" --save "$3"
+  eventually has_copy "$1" "$3"
+  apply "${4:-quorate}" access revoke "$2" --token "$old"
+}
 has_both_records() {
   [[ $(quorate read orders) == $'first order\nsecond order' ]] || fail "the records are not there"
 }
@@ -44,7 +60,13 @@ dpkg --verify quorate quorate-server || fail "installed files differ from the pa
   fail "wrong owners: $(stat --format '%n %U:%G %a' /var/lib/quorate /etc/quorate)"
 [[ -s /usr/share/bash-completion/completions/quorate ]] || fail "no completions"
 [[ -s /usr/share/man/man1/quorate-log-create.1.gz ]] || fail "no manual pages"
-for unit in quorate-node@ quorate-gateway quorate-archive quorate-mirror@; do
+for package in quorate quorate-server; do
+  grep -qF rocksdb/LICENSE.Apache "/usr/share/doc/$package/LICENSES-THIRD-PARTY.txt" || fail "no licence texts"
+done
+# It exits with 0 after it has warned of a setting that it ignores.
+apply systemd-analyze verify /usr/lib/systemd/system/quorate-*.service
+! grep quorate /tmp/dpkg.log || fail "systemd finds mistakes in the units"
+for unit in quorate-node@ quorate-gateway quorate-archive quorate-mirror@ quorate-credentials; do
   systemd-analyze security --offline=true --threshold=20 "/usr/lib/systemd/system/$unit.service" >/tmp/unit.log ||
     fail "$unit allows too much: $(tail -n 1 /tmp/unit.log)"
 done
@@ -70,6 +92,8 @@ systemctl reload quorate-node@node || fail "reload"
 
 # shellcheck source=deploy/packages/check/debian-gateway.sh
 source /packages/debian-gateway.sh
+# shellcheck source=deploy/packages/check/debian-kafka.sh
+source /packages/debian-kafka.sh
 # shellcheck source=deploy/packages/check/debian-archive.sh
 source /packages/debian-archive.sh
 # shellcheck source=deploy/packages/check/debian-mirror.sh
@@ -96,6 +120,9 @@ apply dpkg --purge quorate-server quorate
 [[ $(archiver_pid) == 0 && -s $archive/archive.json ]] || fail "the archiver still runs, or the archive is gone"
 [[ ! -e $settings && ! -L /etc/systemd/system/multi-user.target.wants/quorate-gateway.service ]] ||
   fail "files of the gateway are left"
+[[ $(pid_of quorate-credentials) == 0 && -z $(ls -A /run/quorate-credentials) ]] ||
+  fail "copies of credentials are left, or their service still runs"
+[[ ! -e /etc/default/quorate-mirror@dr ]] || fail "the settings of a link are left"
 [[ ! -e /usr/bin/quorate-node && -s /etc/quorate/ca.key && -d /var/lib/quorate/node ]] || fail "wrong files are left"
 apply dpkg --install /packages/*.deb
 apply systemctl enable --now quorate-node@node

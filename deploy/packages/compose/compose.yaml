@@ -1,17 +1,27 @@
-# Three nodes on one machine, the HTTP gateway, Prometheus and the board in Grafana: for a first look, and for the
-# tests of programs. There is no TLS and no authentication: the containers here can use the nodes, and every user of
-# this machine can use the gateway.
-# See docs/installing.md.
+# Three nodes on one machine, the gateway for HTTP and Kafka, Prometheus and the board in Grafana: for a first look, and
+# for the tests of programs. There is no TLS and no authentication: the containers here can use the nodes, and every
+# user of this machine can use the gateway.
+# See docs/containers.md.
 name: quorate
 
 x-quorate: &quorate
   image: quorate:${QUORATE_VERSION:-latest}
-  restart: on-failure:5
+  # Unlike on-failure, this also starts a container again after Docker or the machine has restarted.
+  restart: unless-stopped
   # A node hands over its leaderships and flushes; the gateway finishes its requests.
   stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+
+x-node: &node
+  <<: *quorate
+  healthcheck:
+    # This node can answer only if every group has a leader. The prefix keeps the list of logs short.
+    test: [CMD, /usr/bin/quorate, log, list, _quorate/, --node, "http://127.0.0.1:7101", --timeout, 3s]
+    interval: 5s
+    timeout: 10s
+    start_period: 2m
 
 x-settings: &settings
   QUORATE_JOIN: node1:7101,node2:7101,node3:7101
@@ -24,7 +34,7 @@ x-settings: &settings
 
 services:
   node1:
-    <<: *quorate
+    <<: *node
     environment:
       <<: *settings
       QUORATE_NAME: node1
@@ -33,7 +43,7 @@ services:
     volumes: ["node1:/var/lib/quorate"]
 
   node2:
-    <<: *quorate
+    <<: *node
     environment:
       <<: *settings
       QUORATE_NAME: node2
@@ -42,7 +52,7 @@ services:
     volumes: ["node2:/var/lib/quorate"]
 
   node3:
-    <<: *quorate
+    <<: *node
     environment:
       <<: *settings
       QUORATE_NAME: node3
@@ -53,11 +63,19 @@ services:
   gateway:
     <<: *quorate
     entrypoint: [/usr/bin/quorate, gateway]
-    command: [--listen, "0.0.0.0:7180"]
+    command:
+      - --listen=0.0.0.0:7180
+      - --kafka=0.0.0.0:9092
+      # Kafka's clients connect to this address. For clients in containers of this network: QUORATE_KAFKA_HOST=gateway
+      - --advertise=${QUORATE_KAFKA_HOST:-127.0.0.1}:9092
+      - --metrics=0.0.0.0:7380
     environment:
       QUORATE_ENDPOINTS: *endpoints
-    ports: ["127.0.0.1:7180:7180"]
-    depends_on: [node1, node2, node3]
+    ports: ["127.0.0.1:7180:7180", "127.0.0.1:9092:9092"]
+    depends_on:
+      node1: {condition: service_healthy}
+      node2: {condition: service_healthy}
+      node3: {condition: service_healthy}
 
   prometheus:
     image: prom/prometheus:v3.5.0

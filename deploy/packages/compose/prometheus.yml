@@ -6,3 +6,9 @@ scrape_configs:
     static_configs:
       - targets: ["node1:7301", "node2:7301", "node3:7301"]
         labels: {cluster: main}
+
+  - job_name: quorate-services
+    scrape_interval: 15s
+    static_configs:
+      - targets: ["gateway:7380"]
+        labels: {cluster: main, component: gateway}
