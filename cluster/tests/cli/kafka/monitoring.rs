@@ -1,9 +1,8 @@
 //! The gateway's metrics and probes, and the lag of consumer groups.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
-use quorate_local::Ports;
 
 use super::{
     groups::{
@@ -20,27 +19,19 @@ use crate::{
 /// A gateway with `--metrics`.
 pub struct Scraped {
     pub service: Monitored,
-    address: String,
-    _ports: Ports,
 }
 
 impl Scraped {
     /// Waits until it is ready.
     pub fn start(cluster: &Cluster, options: &[&str]) -> Self {
-        let gateway = Self::spawn(cluster, cluster.command(&[&["gateway"], options].concat()));
-        gateway.service.wait_until_well(cluster);
-        gateway
-    }
-
-    fn spawn(cluster: &Cluster, mut command: Command) -> Self {
-        let ports = Ports::reserve(1).expect("a free port");
-        let address = format!("127.0.0.1:{}", ports.first());
-        command.args(["--kafka", &address]);
-        Self { service: Monitored::start(cluster, "kafka", command), address, _ports: ports }
+        let command = cluster.command(&[&["gateway"], options].concat());
+        let service = Monitored::start(cluster, "kafka", command);
+        service.wait_until_well(cluster);
+        Self { service }
     }
 
     pub fn connect(&self) -> Connection {
-        Connection::to(&self.address)
+        Connection::to(&self.service.clients)
     }
 
     /// Each series of records behind in [`TOPIC`], as `GROUP RECORDS`.
@@ -147,7 +138,7 @@ fn each_bad_credential_is_named_and_is_replaced_without_a_restart() {
     let mut command = unprivileged(&cluster, &["gateway", "--token-file", &path("kafka.token")]);
     command.args(["--kafka-certificate", &path("certs/client-listener.pem")]);
     command.args(["--kafka-key", &path("certs/client-listener.key")]);
-    let gateway = Scraped::spawn(&cluster, command);
+    let gateway = Scraped { service: Monitored::start(&cluster, "kafka", command) };
     let service = &gateway.service;
 
     service.wait_for_problem(&cluster, "credential_file");

@@ -43,7 +43,15 @@ fn place(cluster: &Cluster, group: u64, wanted: [usize; 3]) {
     let arriving = wanted.iter().filter(|node| !present.contains(node));
     for (from, to) in leaving.zip(arriving) {
         let line = format!("group move {group} --from {from} --to {to} --catch-up-timeout 60s");
-        cluster.ok(&line.split(' ').collect::<Vec<_>>());
+        let args: Vec<_> = line.split(' ').collect();
+        // On a busy machine, an election can make the command fail before or after the move began.
+        cluster.wait(&line, |c| {
+            let has_moved = || {
+                let present = holders(c, group).0;
+                present.contains(to) && !present.contains(from)
+            };
+            c.quorate(&args).status.success() || has_moved()
+        });
     }
 }
 
