@@ -248,9 +248,10 @@ fn just_after_a_switch_a_member_leaves_at_its_first_attempt() {
 #[test]
 fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
     let (eu, us) = Site::pair();
-    let _runner = us.mirror("dr", &eu, "linked*");
+    let mut runner = us.mirror("dr", &eu, "linked.*");
     let gateway = Gateway::start(&us, &["--other-site", &eu.profile]);
     gateway.connect().create_topic("early", 1, &[]);
+    runner.stop();
     us.ok(&["mirror", "promote", "dr", "--force"]);
     us.wait("the gateway to move", |_| has_printed(&gateway, "moving the broker"));
 
