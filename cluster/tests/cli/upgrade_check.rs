@@ -23,7 +23,7 @@ fn passes(cluster: &Cluster, options: &[&str]) {
 #[track_caller]
 fn refuses(cluster: &Cluster, options: &[&str], reason: &str) {
     cluster.wait(reason, |cluster| {
-        let output = check(cluster, &[options, &["--wait", "0s"]].concat());
+        let output = check(cluster, &[options, &["--wait", "1s"]].concat());
         let said = text(&output.stdout) + &text(&output.stderr);
         output.status.code() == Some(1) && said.contains(reason) && said.contains("--no-hooks")
     });

@@ -221,6 +221,7 @@ def check_refusals(chart: Chart) -> None:
     for unknown in ("replicaCount", "affinity", "tls.secrets", "gateway.kafka.enable", "mirror.links[0].from"):
         chart.refuses(unknown.rpartition(".")[2], f"{unknown}=1")
     chart.refuses("replicas", "replicas=-1")
+    chart.refuses("waitSeconds", "upgradeCheck.waitSeconds=0")
     chart.refuses("enabled", "replicas=3", "--set-string", "gateway.enabled=false")
     chart.refuses("maxUnavailable", "updateStrategy.rollingUpdate.maxUnavailable=2")
     chart.refuses("release 0.8.0 lacks", "image.tag=0.8.0")

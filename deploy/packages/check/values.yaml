@@ -13,7 +13,7 @@ external:
   annotations: {dns: "{host}", address: "{name}-address"}
   sourceRanges: [10.1.0.0/16]
 updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 1}}
-upgradeCheck: {waitSeconds: 0, extraArgs: [--keep=10.0.0.9], serviceAccount: {name: existing}}
+upgradeCheck: {waitSeconds: 1, extraArgs: [--keep=10.0.0.9], serviceAccount: {name: existing}}
 serviceAccount: {create: true, annotations: {role: reader}}
 extraEnv: [{name: A, value: b}]
 extraVolumes: [{name: revoked, configMap: {name: revoked}}]
