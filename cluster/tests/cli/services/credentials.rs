@@ -55,7 +55,8 @@ fn an_archiver_outlasts_a_revoked_token_at_its_start_and_later() {
     revoke(&cluster, &issue(&cluster));
     let command = || {
         let mut command = unprivileged(&cluster, &["archive", "run", "--every", "100ms"]);
-        command.arg("--archive").arg(cluster.path("archive"));
+        // The records of the audit log would be counted too.
+        command.args(["--logs", "l", "--archive"]).arg(cluster.path("archive"));
         command.arg("--token-file").arg(cluster.path("token"));
         command
     };
