@@ -12,7 +12,7 @@ SHORT=(format scripts workflows licences python-lints alerts lints build rust go
   manual faults simulation)
 LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
   basic-faults installed archive sites recovery swarm
-  long-installed long-archive long-sites long-scale long-simulation mutants upgrades dist install)
+  long-installed long-archive long-sites long-scale long-simulation mutants upgrades kubernetes dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
@@ -90,7 +90,7 @@ stage_format() {
 stage_scripts() {
   if apt_install shellcheck:shellcheck; then
     shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,licences,rust-tests}.sh ci/test-deps/check.sh \
-      deploy/package.sh deploy/systemd/quorate-unit client/python/wheels.sh \
+      deploy/package.sh deploy/packages/kubernetes.sh deploy/systemd/quorate-unit client/python/wheels.sh \
       ci/tests/*.sh cluster/{prebuilt,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
@@ -361,6 +361,8 @@ stage_upgrades() {
   local release
   for release in "${RELEASES[@]}"; do with_programs jepsen/upgrade.sh "$release"; done
 }
+
+stage_kubernetes() { with_programs deploy/packages/kubernetes.sh; }
 
 # The programs of the packages, under faults and as packages.
 stage_dist() {

@@ -9,7 +9,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
 
 usage() {
   cat <<'TEXT'
-Usage: jepsen/upgrade.sh [COMMIT]
+Usage: jepsen/upgrade.sh [--build] [COMMIT]
 
 Builds a released version from git (by default the first one, bcff238) and this version, and starts three
 nodes of the released one. While the released client appends, it upgrades a node, downgrades it again, and
@@ -18,6 +18,8 @@ The exit code is 0 if no append failed, nothing is lost or repeated, the replica
 work, and all groups have reached the format level of this version.
 
 ci/test.sh --full upgrades runs this for each release.
+
+  --build  only builds the released version, into target/released/COMMIT
 
 Environment:
   QUORATE_RELEASED_BIN_DIR  programs of the released version; then it is not built
@@ -30,7 +32,9 @@ RATE=200
 # Batches that this version would keep in the Raft log's segments, which no release before it can read.
 LARGE_LOG=large
 
+only_build=no
 case ${1:-} in
+  --build) only_build=yes; shift ;;
   -h | --help) usage; exit 0 ;;
   -*) usage >&2; exit 2 ;;
 esac
@@ -51,6 +55,11 @@ build_released() {
   cp "$work/build/release/"{quorate,quorate-node} "$old_bin/"
   rm -rf -- "$work"
 }
+
+if [[ $only_build == yes ]]; then
+  build_released
+  exit
+fi
 
 failed=no
 check() {

@@ -1,0 +1,8 @@
+"""Tests the Helm chart against Kubernetes' own control plane. deploy/packages/kubernetes.sh starts it.
+
+platform/     the control plane, and stand-ins for the rest of Kubernetes
+release.py    an installed chart, used through helm and kubectl
+load.py       writers whose records are checked at the end
+scenario.py   the secured cluster under load on which all steps work
+steps/        what an operator does to it
+"""

@@ -1,0 +1,62 @@
+"""The release on which all steps work: three nodes, both kinds of gateways and the admin pod, under load."""
+
+import pathlib
+
+from containers import run
+from pod import Document
+
+from .load import PRINCIPAL, TOPIC, HttpWriter, KafkaWriter, SdkWriter, Writer
+from .platform import Kubernetes
+from .release import NAME, Release, read_files
+
+KAFKA_RULES = ("--allow=read,append,create,fence,trim,configure:_kafka/*", "--allow=observe", "--allow=view:*")
+
+
+class Scenario:
+    def __init__(self, kubernetes: Kubernetes, chart: pathlib.Path) -> None:
+        self.kubernetes = kubernetes
+        self.release = Release(kubernetes, "east", chart)
+        self.writers: list[Writer] = []
+        # The current token of each service's principal.
+        self.tokens: dict[str, str] = {}
+        # Pods whose containers may exit during the current step without being deleted.
+        self.may_exit: set[str] = set()
+
+    def install(self, values: Document, chart: pathlib.Path) -> None:
+        """Uses only what the chart of the last release has too."""
+        release = self.release
+        release.install({"gateway": {"enabled": True}} | values, chart)
+        run(*release.client("access", "add", PRINCIPAL, f"--allow=append:{HttpWriter.LOG}"))
+        self._load_token = run(*release.client("access", "token", PRINCIPAL)).strip()
+        self.writers += [SdkWriter(release), HttpWriter(release, self._load_token)]
+
+    def add_kafka(self) -> None:
+        release = self.release
+        before = release.identities()
+        release.admin("access", "add", PRINCIPAL, f"--allow=read,append:{TOPIC}/#")
+        release.admin("access", "add", "kafka", *KAFKA_RULES)
+        self.tokens["kafka"] = release.put_token("kafka")
+        names = (f"DNS:{NAME}-kafka.{release.namespace}.svc", f"DNS:*.{NAME}-kafka-brokers.{release.namespace}.svc")
+        release.put_secret("kafka-certificate", read_files(release.authority.issue("kafka", *names)))
+        kafka = {"enabled": True, "tokenSecret": "kafka-token", "certificateSecret": "kafka-certificate"}
+        release.upgrade("the Kafka gateways are ready", {"gateway": {"kafka": kafka}})
+        assert not release.touched_since(before), "adding Kafka has restarted other pods"
+        self.kafka = KafkaWriter(release, self._load_token)
+        self.writers.append(self.kafka)
+
+    def check_health(self) -> None:
+        """The loads continue, and containers have exited only when they were deleted, and cleanly."""
+        for writer in self.writers:
+            writer.wait_for_progress()
+        exits = self.kubernetes.kubelet.exits
+        while exits:
+            ended = exits.pop(0)
+            is_expected = ended.belongs_to_job or ended.pod in self.may_exit
+            assert is_expected or (ended.was_deleted and ended.code == 0), f"a container has failed: {ended}"
+        self.may_exit = set()
+
+    def finish(self) -> None:
+        for writer in self.writers:
+            writer.finish()
+        self.release.admin("verify", "--deep")
+        print("  - the replicas are equal", flush=True)
