@@ -104,7 +104,12 @@ pub(super) async fn run(
             )));
         }
         let document = Document::of(&pages, &found);
-        let printed = output.answer(&document, || document.text());
+        // With --status-pages, the global options may not lead to this cluster, so advice must not repeat them.
+        let printed = if args.status_pages.is_empty() {
+            output.answer(&document, || document.text())
+        } else {
+            output.answer_verbatim(&document, || document.text())
+        };
         if is_safe {
             return printed;
         }
