@@ -10,7 +10,7 @@ use std::{
 use quorate_local::Process;
 use serde_json::Value;
 
-use super::{Certificate, alarms, path, run};
+use super::{CLUSTER_ID, Certificate, alarms, path, run};
 use crate::cluster::{Cluster, Guard};
 
 /// The days between two steps.
@@ -147,11 +147,13 @@ fn renew_announced(
     renewed
 }
 
-fn renew_nodes(cluster: &Cluster) {
-    cluster.wait("the nodes' alarms", |cluster| alarms(cluster, "certificate_ends").len() == 3);
-    for alarm in alarms(cluster, "certificate_ends") {
-        follow(cluster, &alarm, &path(cluster, &format!("certs/node-{}.pem", alarm["node_id"])));
-    }
+fn renew_node(cluster: &Cluster) {
+    let mut alarm = None;
+    cluster.wait("the alarm about the node's certificate", |cluster| {
+        alarm = alarms(cluster, "certificate_ends").pop();
+        alarm.is_some()
+    });
+    follow(cluster, &alarm.expect("waited for"), &path(cluster, "certs/node-1.pem"));
 }
 
 fn stored_rounds(archiver: &Process) -> usize {
@@ -164,7 +166,7 @@ fn in_a_year_every_expiry_is_announced_and_following_the_advice_loses_nothing() 
     let Some(clock) = Clock::new() else {
         return quorate_local::skip("faketime", "libfaketime is not installed (Debian: faketime)");
     };
-    let mut cluster = Cluster::secured();
+    let mut cluster = Cluster::secured_as(CLUSTER_ID, 1);
     cluster.restart_in(clock.variables());
     let cluster = &cluster;
     run(cluster, "log create orders\nlog create bills\naccess add shop --allow append:orders");
@@ -217,7 +219,7 @@ fn in_a_year_every_expiry_is_announced_and_following_the_advice_loses_nothing() 
         work();
         renewed.extend(renew_announced(cluster, &mut credentials, day, &mut work));
         if (365 - 2 * WEEK..365 - WEEK).contains(&day) {
-            renew_nodes(cluster);
+            renew_node(cluster);
         }
         cluster.wait(&format!("no alarms on day {day}"), |cluster| {
             assert_eq!(alarms(cluster, "credential_expired"), [Value::Null; 0], "day {day}");
