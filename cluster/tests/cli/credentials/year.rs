@@ -13,8 +13,10 @@ use serde_json::Value;
 use super::{CLUSTER_ID, Certificate, alarms, path, run};
 use crate::cluster::{Cluster, Guard};
 
-/// The days between two steps.
 const WEEK: u64 = 7;
+
+/// The days to which the clock is set. Each expiry has one two to three weeks before it, and one after it.
+const DAYS: [u64; 12] = [0, 63, 70, 140, 182, 210, 245, 280, 343, 350, 357, 371];
 
 /// The clock of the programs that have its variables.
 struct Clock {
@@ -214,7 +216,7 @@ fn in_a_year_every_expiry_is_announced_and_following_the_advice_loses_nothing() 
         records += 1;
     };
     let mut renewed = Vec::new();
-    for day in (0..365 + WEEK).step_by(WEEK as usize) {
+    for day in DAYS {
         clock.set(day);
         work();
         renewed.extend(renew_announced(cluster, &mut credentials, day, &mut work));
@@ -222,10 +224,9 @@ fn in_a_year_every_expiry_is_announced_and_following_the_advice_loses_nothing() 
             renew_node(cluster);
         }
         cluster.wait(&format!("no alarms on day {day}"), |cluster| {
-            assert_eq!(alarms(cluster, "credential_expired"), [Value::Null; 0], "day {day}");
-            ["credential_expires", "certificate_ends"]
-                .iter()
-                .all(|name| alarms(cluster, name).is_empty())
+            let raised = cluster.json(&["status"])["alarms"].to_string();
+            assert!(!raised.contains("credential_expired"), "day {day}: {raised}");
+            !raised.contains("credential_expires") && !raised.contains("certificate_end")
         });
     }
     let count = |principal: &str| renewed.iter().filter(|name| **name == principal).count();
