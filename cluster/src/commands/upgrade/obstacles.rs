@@ -335,6 +335,8 @@ mod tests {
         assert_eq!(kinds(&page, first("q-1")), ["node_down"]);
         page.nodes[1].client = "q-2.elsewhere:7101".to_owned();
         assert_eq!(kinds(&page, first("q-2")), ["node_down"]);
+        page.nodes.reverse();
+        assert_eq!(kinds(&page, first("q-2")), ["node_down"]);
     }
 
     #[test]
