@@ -11,6 +11,7 @@ import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.RetriableException;
+import org.apache.kafka.common.errors.UnknownMemberIdException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** The members of a group in the fault suite, with Kafka's Java client. README.md describes the requests. */
@@ -95,7 +96,8 @@ public class Members {
                 for (var got : consumer.poll(POLL_TIMEOUT)) {
                     records.add(new Received(got.partition(), got.offset(), got.leaderEpoch().orElse(-1), got.value()));
                 }
-            } catch (RetriableException error) {
+            } catch (RetriableException | UnknownMemberIdException error) {
+                // The second means that its session expired while it asked for offsets. It joins again automatically.
                 System.err.println("poll: " + error);
             }
             return Map.of("assigned", assigned, "records", records);
