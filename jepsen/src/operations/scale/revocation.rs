@@ -1,10 +1,15 @@
 //! A principal loses its permissions or its certificate (G12), also at the nodes that only relay its reads.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
 use quorate_client::{Client, Consistency, ErrorKind, TailEvent, Tailer};
+use quorate_local::Deadline;
 
 use super::admin::{Admin, probes};
 use crate::{finding::Finding, nemesis::strike::OWN_LOGS, wait::TIMEOUT};
+
+const REPEAT_EVERY: Duration = Duration::from_millis(100);
 
 /// An open tail of one log at one node.
 struct Reader {
@@ -20,7 +25,8 @@ pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
     let name = format!("guest-{}", admin.context.world.recorder.process());
     admin.run(&format!("access add {name} --allow read,append:{OWN_LOGS}*")).await?;
     let guest = Client::builder().endpoints(site.urls()).ca_file(site.own("ca.pem"));
-    let (guest, revocation) = if admin.context.seed().one_in(2) {
+    let has_certificate = admin.context.seed().one_in(2);
+    let (guest, revocation) = if has_certificate {
         admin.run(&format!("cert client {name} --dir {}", site.own("").display())).await?;
         let file = site.own(&format!("client-{name}.pem"));
         let revocation = format!("cert revoke {}", file.display());
@@ -58,11 +64,35 @@ pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
     for Reader { node, log, mut tail, at } in readers {
         let next = tokio::time::timeout(TIMEOUT, next_batch(&mut tail)).await;
         let what = format!("the open tail of {at}");
-        refused(&what, next.with_context(|| what.clone())?)?;
-        refused(&format!("appending to {at}"), node.append(&log, ["revoked"]).await)?;
-        let read = node.read(&log).consistency(Consistency::eventual());
-        refused(&format!("reading {at}"), read.open().await)?;
-        refused(&format!("tailing {at}"), node.tail(&log).open().await)?;
+        match next.with_context(|| what.clone())? {
+            // A node closes the connections of a revoked certificate.
+            Err(why) if has_certificate && why.kind() == ErrorKind::Unavailable => {}
+            next => refused(&what, next)?,
+        }
+        // So a call may have to be repeated on a new connection, until it gets a final answer.
+        let mut deadline = Deadline::after(TIMEOUT);
+        loop {
+            let read = node.read(&log).consistency(Consistency::eventual());
+            let results = [
+                ("appending to", node.append(&log, ["revoked"]).await.map(drop)),
+                ("reading", read.open().await.map(drop)),
+                ("tailing", node.tail(&log).open().await.map(drop)),
+            ];
+            let may_repeat = has_certificate && !deadline.has_passed();
+            let mut is_final = true;
+            for (call, result) in results {
+                match result {
+                    Err(why) if may_repeat && why.kind() == ErrorKind::Unavailable => {
+                        is_final = false
+                    }
+                    result => refused(&format!("{call} {at}"), result)?,
+                }
+            }
+            if is_final {
+                break;
+            }
+            tokio::time::sleep(REPEAT_EVERY).await;
+        }
     }
     Ok(())
 }
