@@ -44,6 +44,7 @@ def assert_refused(release: Release, values: Document, *reasons: str) -> None:
     assert done.returncode != 0, "the upgrade was not refused"
     explanation = release.kubectl("logs", f"job/{NAME}-upgrade-check")
     assert all(reason in explanation for reason in reasons), explanation
+    assert "--endpoints" not in explanation, f"the advice doesn't work in the admin pod: {explanation}"
     assert not release.touched_since(before), "a refused upgrade has touched pods"
     print("  - the hook refuses, and no pod is touched:", flush=True)
     print("".join(f"    | {line}\n" for line in explanation.splitlines()), end="", flush=True)
