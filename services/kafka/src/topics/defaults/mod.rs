@@ -169,7 +169,9 @@ pub(crate) async fn maintain(gateway: &Gateway) -> Infallible {
             // The lease reports an outage at home, and another site may be off on purpose.
             Err(error) if !error.is_retryable() && error.kind() != ErrorKind::Conflict => {
                 let why = error.message();
-                gateway.report(&format!("can't keep the defaults for topics current: {why}"));
+                gateway
+                    .service
+                    .remind(&format!("can't keep the defaults for topics current: {why}"));
             }
             _ => {}
         }
