@@ -36,6 +36,9 @@ fn a_migrated_group_admits_its_application_and_a_monitor_but_no_stranger() {
     assert_eq!(monitor.member.commit(9, &[(0, 8, "")]), Err(UnknownMemberId));
     monitor.member.generation = -1;
     assert_eq!(monitor.member.commit(9, &[(0, 8, "")]), Err(TopicAuthorizationFailed));
+    let mut unused = Member::new(connect("viewer", "view:orders/#"), "unused");
+    assert_eq!(unused.commit(9, &[(0, 8, "")]), Err(TopicAuthorizationFailed));
+    assert!(!unused.is_listed(5), "a refused commit creates no group");
     assert_eq!(monitor.member.delete(2), Err(GroupAuthorizationFailed));
     assert_eq!(billing.await_partitions(1), [0]);
     assert_eq!(billing.member.offset(), 7);
