@@ -19,10 +19,11 @@ use std::{
 };
 
 use quorate_proto::admin::v1::{StatusRequest, admin_service_client::AdminServiceClient};
-use tonic::Request;
 
+use super::other_nodes::signed;
 use crate::{
     alarms::Monitor,
+    api::context::Context,
     backoff::Backoff,
     config::{Config, Node},
     disk::reserve::Reserve,
@@ -67,6 +68,7 @@ pub(super) struct Neighbours {
     pub replicas: Arc<Replicas>,
     pub monitor: Arc<Monitor>,
     pub reserve: Arc<Reserve>,
+    pub context: Arc<Context>,
 }
 
 /// The result of a round.
@@ -329,8 +331,8 @@ impl Neighbours {
     async fn serves_clients(&self, uuid: [u8; 16], address: &str) -> bool {
         let channel = self.client.options().dialer.channel(address, CALL);
         let Ok(channel) = channel else { return false };
-        let mut request = Request::new(StatusRequest {});
-        request.set_timeout(CALL);
+        // Otherwise a certificate of another authority would count as that of the principal in its common name.
+        let request = signed(&self.context, CALL, StatusRequest {});
         let status = AdminServiceClient::new(channel).status(request).await;
         status.is_ok_and(|status| status.into_inner().node_uuid == uuid[..])
     }

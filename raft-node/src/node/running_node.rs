@@ -165,6 +165,7 @@ impl RunningNode {
             replicas: self.context.replicas.clone(),
             monitor: self.monitor.clone(),
             reserve: self.context.disk.reserve.clone(),
+            context: self.context.clone(),
         }
     }
 

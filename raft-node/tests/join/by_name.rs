@@ -31,6 +31,8 @@ pub struct Nodes {
     pub has_principals: bool,
     /// How long a node has to be silent before it is replaced.
     replace_after_s: u64,
+    /// The client address of the nodes that are started from here on, in place of their usual one.
+    pub client_address: Option<String>,
 }
 
 impl Nodes {
@@ -49,6 +51,7 @@ impl Nodes {
             first_line,
             has_principals,
             replace_after_s: REPLACE_AFTER_S,
+            client_address: None,
         };
         this.join = (0..listed).map(|n| this.address(n, 0)).collect();
         this
@@ -74,6 +77,7 @@ impl Nodes {
     /// Starts a node at the ports of `n`, with this name and data directory.
     pub fn start_as(&self, n: u16, name: &str, data: &Path) -> Process {
         let [client, peer, http] = [0, 1, 2].map(|service| self.address(n, service));
+        let client = self.client_address.clone().unwrap_or(client);
         let file = |name: &str| self.dir.path().join(name);
         let mut closed = String::new();
         if self.has_certificates {
@@ -122,7 +126,7 @@ impl Nodes {
         client.build().unwrap()
     }
 
-    async fn status(&self, n: u16) -> Option<StatusResponse> {
+    pub async fn status(&self, n: u16) -> Option<StatusResponse> {
         let client = self.client(n);
         client.admin(&client.endpoints()[0]).status().await.ok()
     }

@@ -59,8 +59,8 @@ async fn hello(nodes: &Nodes, certificate: &str, cluster: &[u8], node: u64) -> R
     peer.hello(request).await.map(drop).map_err(|status| status.code())
 }
 
-#[tokio::test]
-async fn a_node_is_known_by_the_address_in_its_certificate() {
+/// Three nodes with principals, whose certificates have common names, and a stranger. None is started.
+fn certified_nodes() -> Nodes {
     let mut nodes = Nodes::new(3, host);
     let authority = Authority::create(Uuid::new_v4(), 9).unwrap();
     fs::write(nodes.path().join("ca.pem"), &authority.certificate).unwrap();
@@ -73,7 +73,12 @@ async fn a_node_is_known_by_the_address_in_its_certificate() {
     issue(nodes.path(), &issuer, "node-3", "n3", &[host(90)]);
     issue(nodes.path(), &issuer, "client", "root", &[]);
     (nodes.has_certificates, nodes.has_principals) = (true, true);
+    nodes
+}
 
+#[tokio::test]
+async fn a_node_is_known_by_the_address_in_its_certificate() {
+    let nodes = certified_nodes();
     let all = [0, 1, 2].map(|n| nodes.start(n));
     let names = ["node-0", "node-1", "node-2"];
     let ids = one_cluster(&nodes, &all.each_ref(), &[0, 1, 2], &names).await;
@@ -97,4 +102,25 @@ async fn a_node_is_known_by_the_address_in_its_certificate() {
         let refused = hello(certificate, node).await;
         assert_eq!(refused, Err(Code::PermissionDenied), "{certificate} for node {node}");
     }
+}
+
+#[tokio::test]
+async fn the_member_list_follows_the_client_address_of_a_node_with_a_common_name() {
+    let mut nodes = certified_nodes();
+    let mut all = [0, 1, 2].map(|n| nodes.start(n));
+    one_cluster(&nodes, &all.each_ref(), &[0, 1, 2], &["node-0", "node-1", "node-2"]).await;
+    nodes.client(1).create_log("orders", true).await.expect("the administrator may");
+
+    all[2].kill().unwrap();
+    let moved = nodes.address(3, 0).replace(&host(3), &host(2));
+    nodes.client_address = Some(moved.clone());
+    all[2] = nodes.start(2);
+    until("all groups list the new address", &all.each_ref(), async || {
+        let Some(status) = nodes.status(0).await else { return false };
+        status.groups.iter().all(|group| {
+            let mut members = group.members.iter().flat_map(|members| &members.nodes);
+            members.any(|member| member.client_address == moved)
+        })
+    })
+    .await;
 }
