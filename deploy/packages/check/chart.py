@@ -217,6 +217,19 @@ def check_monitoring(chart: Chart) -> None:
         assert name == "quorate-archiver" or f"PodDisruptionBudget/{name}" in manifest
 
 
+def check_earlier_image(chart: Chart) -> None:
+    """Values that pin the image of 0.8.0 give it no command or option that it lacks."""
+    manifest = chart.render(*EVERYTHING, "--set", "image.tag=0.8.0,gateway.kafka.enabled=false")
+    assert "Job/quorate-upgrade-check" not in manifest
+    assert {"quorate-gateway", "quorate-archiver"} <= pods(manifest).keys()
+    for name, pod in pods(manifest).items():
+        program = container(pod)
+        for option in program.get("args") or []:
+            assert not option.startswith(("--metrics", "--stop-delay")), f"{name}: {option}"
+        for probe in ("livenessProbe", "readinessProbe"):
+            assert program.get(probe, {}).get("httpGet", {}).get("port") != "metrics", name
+
+
 def check_refusals(chart: Chart) -> None:
     for unknown in ("replicaCount", "affinity", "tls.secrets", "gateway.kafka.enable", "mirror.links[0].from"):
         chart.refuses(unknown.rpartition(".")[2], f"{unknown}=1")
@@ -224,7 +237,7 @@ def check_refusals(chart: Chart) -> None:
     chart.refuses("waitSeconds", "upgradeCheck.waitSeconds=0")
     chart.refuses("enabled", "replicas=3", "--set-string", "gateway.enabled=false")
     chart.refuses("maxUnavailable", "updateStrategy.rollingUpdate.maxUnavailable=2")
-    chart.refuses("release 0.8.0 lacks", "image.tag=0.8.0")
+    chart.refuses("needs an image of 0.9.0", f"image.tag=0.8.0,{KAFKA}")
     chart.refuses("finds its pods by", r"podLabels.app\.kubernetes\.io/name=other")
     chart.refuses("needs gateway.kafka.tokenSecret", f"{KAFKA},{SECURED}")
     chart.refuses("needs tls.secret", f"{KAFKA},gateway.kafka.tokenSecret=token")
@@ -251,6 +264,7 @@ def main(chart: Chart) -> None:
     check_addresses(chart)
     check_scheduling(chart)
     check_monitoring(chart)
+    check_earlier_image(chart)
     check_refusals(chart)
 
 

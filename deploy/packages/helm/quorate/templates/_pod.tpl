@@ -89,12 +89,14 @@ topologySpreadConstraints:
   {{- end }}
 {{- end -}}
 
+{{- /* Not empty if image.tag is a release before 0.9.0, whose services have no metrics and no probes. */ -}}
+{{- define "quorate.hasEarlierImage" -}}
+{{- if regexMatch "^0\\.[1-8]\\.0$" (toString .Values.image.tag) }}true{{ end -}}
+{{- end -}}
+
 {{- /* Arguments: `root` and `own`. */ -}}
 {{- define "quorate.container" -}}
 {{- $image := .root.Values.image -}}
-{{- if regexMatch "^0\\.[1-8]\\.0$" (toString $image.tag) -}}
-{{- fail (printf "this chart uses options that release %s lacks: clear image.tag, or use the chart of that release" $image.tag) -}}
-{{- end -}}
 image: "{{ $image.repository }}:{{ $image.tag | default .root.Chart.AppVersion }}"
 imagePullPolicy: {{ $image.pullPolicy }}
 securityContext:

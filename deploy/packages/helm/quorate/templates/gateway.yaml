@@ -32,8 +32,10 @@ spec:
           command: [/usr/bin/quorate, gateway]
           args:
             - --listen={{ include "quorate.anyHost" . }}:7180
+            {{- if not (include "quorate.hasEarlierImage" .) }}
             - --metrics={{ include "quorate.anyHost" . }}:7380
             - --stop-delay={{ $stopDelay }}s
+            {{- end }}
             # The gateway answers a plain GET under a name with dots only if it knows that name.
             - --allow-origin=http://{{ $name }}.{{ .Release.Namespace }}.svc:7180
             - --allow-origin=http://{{ $name }}.{{ .Release.Namespace }}.svc.cluster.local:7180
@@ -46,7 +48,12 @@ spec:
           ports:
             - { name: http, containerPort: 7180 }
             - { name: metrics, containerPort: 7380 }
+          {{- if not (include "quorate.hasEarlierImage" .) }}
           {{- include "quorate.container.probes" . | nindent 10 }}
+          {{- else }}
+          livenessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, timeoutSeconds: 5, failureThreshold: 6 }
+          readinessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, periodSeconds: 5, timeoutSeconds: 2 }
+          {{- end }}
       {{- include "quorate.pod.inputs" (dict "own" $gateway "parts" (list $client)) | indent 6 }}
 ---
 apiVersion: v1

@@ -14,6 +14,9 @@
 {{- end -}}
 {{- $stopDelay := include "quorate.orDefault" (dict "value" $kafka.stopDelaySeconds "default" 5) | int -}}
 {{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "tokenSecret" $kafka.tokenSecret) -}}
+{{- if include "quorate.hasEarlierImage" . -}}
+{{- fail "gateway.kafka needs an image of 0.9.0 or later: clear image.tag" -}}
+{{- end -}}
 # The gateways store nothing. They are a StatefulSet because clients call each of them by its name.
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,5 +1,5 @@
 {{- $check := .Values.upgradeCheck | default dict -}}
-{{- if or (kindIs "invalid" $check.enabled) $check.enabled -}}
+{{- if and (or (kindIs "invalid" $check.enabled) $check.enabled) (not (include "quorate.hasEarlierImage" .)) -}}
 {{- $name := printf "%s-upgrade-check" (include "quorate.name" .) -}}
 {{- $selector := include "quorate.upgradeCheck.selector" . -}}
 {{- $replicas := int .Values.replicas -}}
