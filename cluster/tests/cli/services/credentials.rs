@@ -169,6 +169,33 @@ fn a_gateway_outlasts_an_expired_and_a_refused_certificate() {
     gateway.wait(&cluster, "the gateway acts as the reader", || status() == 200);
 }
 
+#[test]
+fn a_gateway_is_listed_once_it_has_a_token_and_names_a_wrong_authority_file() {
+    let cluster = Cluster::secured_as(ID, 1);
+    cluster.ok(&["access", "add", "service", "--allow", "observe"]);
+    let right = authority_of(&cluster).certificate;
+    let file = cluster.path("trusted.pem");
+    replace(&file, &right);
+    let mut command = unprivileged(&cluster, &["gateway", "--timeout", "3s"]);
+    command.env("QUORATE_CA", &file).arg("--token-file").arg(cluster.path("token"));
+    let gateway = Monitored::start(&cluster, "http", command);
+    gateway.wait_for_problem(&cluster, "credential_file");
+    issue(&cluster);
+    gateway.wait_until_well(&cluster);
+    gateway.wait(&cluster, "the gateway is listed", || {
+        text(&cluster.quorate(&["status"]).stdout).contains(&gateway.clients)
+    });
+
+    let foreign = Authority::create(OTHER_ID.parse().unwrap(), 10).unwrap();
+    replace(&file, &foreign.certificate);
+    gateway.wait_for_problem(&cluster, "credential_file");
+    gateway.wait(&cluster, "the log names the file", || {
+        gateway.log().contains("trusted.pem: no authority in it has issued")
+    });
+    replace(&file, &right);
+    gateway.wait_until_well(&cluster);
+}
+
 /// The certificate that the TLS server at `address` presents.
 fn presented(cluster: &Cluster, address: &str) -> CertificateDer<'static> {
     let mut roots = RootCertStore::empty();

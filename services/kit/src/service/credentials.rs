@@ -12,9 +12,9 @@ use quorate_tls::{
     material::{self, Files, Material},
 };
 use rustls::pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
-use tokio::time;
+use tokio::{task, time};
 
-use super::{Cause, Service, ServiceKind, Site, Step};
+use super::{Cause, Service, ServiceKind, Site, Step, handshake};
 use crate::{options::Global, output::without_error_numbers, sdk};
 
 /// The pause between two checks.
@@ -165,6 +165,9 @@ fn single_sites(global: &Global, first: Site) -> Vec<(Global, Site)> {
 async fn check_cluster(global: &Global, site: Site) -> Result<(), Finding> {
     let Err(error) = ask(global).await else { return Ok(()) };
     let finding = Finding::of_call(site, &error);
+    if finding.cause.is_outage() {
+        check_authorities(global).await?;
+    }
     // A node refuses a certificate by ending the connection, which looks like an outage. The
     // difference shows in a call without the certificate.
     let may_be_the_certificate = global.certificate.is_some() && finding.cause.is_outage();
@@ -184,6 +187,17 @@ async fn check_cluster(global: &Global, site: Site) -> Result<(), Finding> {
             finding.message
         ),
     })
+}
+
+/// Fails if a node answers with a certificate from an authority that the service doesn't trust.
+async fn check_authorities(global: &Global) -> Result<(), Finding> {
+    let Some(file) = &global.ca else { return Ok(()) };
+    let authorities = file.clone();
+    let urls = global.endpoints();
+    let search = task::spawn_blocking(move || handshake::first_untrusted(&authorities, urls));
+    // The search is cancelled only when the process exits.
+    let Ok(Some(url)) = search.await else { return Ok(()) };
+    Err(Finding::of_file(file, format!("no authority in it has issued the certificate of {url}")))
 }
 
 /// Succeeds if a node answers over a new connection, and accepts the credentials if there are any.

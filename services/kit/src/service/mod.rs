@@ -10,6 +10,7 @@
 //! | `handle` | what one service uses: readiness, metrics, lines for the operator, connections |
 //! | `step`, `cause` | work that is repeated, and why it fails |
 //! | `credentials` | the periodic check of the credentials and of the cluster |
+//! | `handshake` | whether a wrong authority file is the cause of an outage |
 //! | `logging`, `repeats` | the `tracing` subscriber; leaving out repeated lines |
 //! | `table`, `metrics` | how metrics are declared; their values and the text of a scrape |
 //! | `presence` | the entry on the status page |
@@ -20,6 +21,7 @@ mod cause;
 mod credentials;
 mod endpoint;
 mod handle;
+mod handshake;
 pub(crate) mod logging;
 mod metrics;
 mod presence;

@@ -1,25 +1,40 @@
 //! Lists a service on the status page and in `quorate status`.
 
 use futures::future::join_all;
-use quorate_client::ServiceKind as Listed;
+use quorate_client::{Error, ServiceKind as Listed};
 
-use super::{Runtime, Service, ServiceKind};
+use super::{Runtime, Service, ServiceKind, Site};
 use crate::{exit::Failure, options::Global, sdk};
 
 impl Service {
     /// Lists the service under `name` at the sites in `global`, until the process exits. The reports
     /// have a client of their own, so that they never queue behind the service's work.
     pub fn announce(&self, global: &Global, name: &str) {
+        if self.try_to_announce(global, name).is_ok() {
+            return;
+        }
+        // A gateway starts even if its files with credentials are still missing.
+        let service = self.clone();
+        let global = global.clone();
+        let name = name.to_owned();
+        tokio::spawn(async move {
+            service.wait_for_credentials(&global, Site::Own).await;
+            if let Err(error) = service.try_to_announce(&global, &name) {
+                tracing::warn!(%error, "the status page won't show this service");
+            }
+        });
+    }
+
+    fn try_to_announce(&self, global: &Global, name: &str) -> Result<(), Error> {
         let kind = match self.kind() {
             ServiceKind::Http => Listed::Http,
             ServiceKind::Kafka => Listed::Kafka,
             ServiceKind::Archiver => Listed::Archiver,
             ServiceKind::Mirror => Listed::Mirror,
         };
-        match sdk::builder(global).build() {
-            Ok(client) => self.process().presences.lock().push(client.announce(kind, name)),
-            Err(error) => tracing::warn!(%error, "the status page won't show this service"),
-        }
+        let client = sdk::builder(global).build()?;
+        self.process().presences.lock().push(client.announce(kind, name));
+        Ok(())
     }
 }
 
