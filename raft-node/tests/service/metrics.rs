@@ -41,13 +41,14 @@ async fn every_documented_metric_is_scraped() {
         scraped.extend(types.map(|(name, kind)| (name.to_owned(), kind.to_owned())));
     }
     // These appear with the first read that is forwarded, the first caller that is refused, the first worker,
-    // a certificate, an archive, and a link.
+    // a certificate, a credential that expires soon, an archive, and a link.
     for (name, kind) in [
         ("quorate_read_forwarded", "counter"),
         ("quorate_access_refused", "counter"),
         ("quorate_cursor_claims", "counter"),
         ("quorate_cursor_acknowledgements", "counter"),
         ("quorate_tls_certificate_valid_seconds", "gauge"),
+        ("quorate_credential_valid_seconds", "gauge"),
         ("quorate_archive_exposure_seconds", "gauge"),
         ("quorate_archive_exposure_limit_seconds", "gauge"),
         ("quorate_archive_gaps", "gauge"),

@@ -147,6 +147,8 @@ fn revocations_follow_principals_to_another_cluster_and_through_an_archive() {
     ];
     for (number, carry) in ways.into_iter().enumerate() {
         let new = Cluster::secured_as(&format!("{number}{}", &CLUSTER_ID[1..]), 1);
+        // A new cluster stores its administrators a moment after its start, which a copy would take for a conflict.
+        run(&new, "access add monitor --allow observe");
         carry(&new);
         for (name, certificate) in [("billing", &lost), ("root", &administrator)] {
             let revoked = new.json(&["access", "show", name])["revoked_certificates"].take();

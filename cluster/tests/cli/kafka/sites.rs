@@ -255,6 +255,14 @@ fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
     us.ok(&["mirror", "promote", "dr", "--force"]);
     us.wait("the gateway to move", |_| has_printed(&gateway, "moving the broker"));
 
+    // The gateway's client for topics learns of the promotion separately, a moment later.
+    let mut attempts = 0;
+    us.wait("new topics to follow the promotion", |_| {
+        attempts += 1;
+        let name = format!("linked.probe{attempts}");
+        gateway.connect().create_topic(&name, 1, &[]);
+        us.quorate(&["log", "describe", &name]).status.success()
+    });
     gateway.connect().create_topic("linked.new", 1, &[]);
     gateway.connect().create_topic("outside", 1, &[]);
     eu.wait("the automatic creation", |_| {
