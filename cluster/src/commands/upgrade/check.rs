@@ -100,7 +100,8 @@ pub(super) async fn run(
         if pages.is_empty() {
             let what = format!("no status page answers: {}", failures.join("; "));
             return Err(Failure::refused(what).advise(format!(
-                "check that the nodes run, and that a firewall or network policy admits this caller; {WAY_PAST}"
+                "check that the nodes run, and that a firewall or network policy admits this caller; \
+                 if they serve HTTP on another port, give their addresses with --status-pages; {WAY_PAST}"
             )));
         }
         let document = Document::of(&pages, &found);
