@@ -18,7 +18,7 @@ and nodes.
 
   --install       install Chromium with apt-get if it is missing (as root)
   --optional      without Chromium, say so and succeed
-  --pictures      only take the pictures in docs/pictures; needs pngquant
+  --pictures      only take the pictures in docs/pictures; needs pngquant, and QUORATE_BIN_DIR for the console's
 
 CHROMIUM names the program, if it isn't found automatically.
 TEXT
@@ -46,14 +46,14 @@ if ! has_chromium; then
   exit 0
 fi
 
-# run SCRIPT PICTURE
+# run SCRIPT PICTURE [COMMAND...]: COMMAND, if there is one, starts the script.
 run() {
   local script=$ROOT/ci/observe/page/$1 picture=$ROOT/docs/pictures/$2
   if [[ $pictures == yes ]]; then
-    python3 "$script" --picture "$picture"
+    "${@:3}" python3 "$script" --picture "$picture"
     pngquant --force --strip --nofs --output "$picture" 64 "$picture"
   else
-    python3 "$script"
+    "${@:3}" python3 "$script"
   fi
 }
 
@@ -63,6 +63,9 @@ run check.py status-page.png
 title 'the console'
 if [[ -n ${QUORATE_BIN_DIR:-} ]]; then
   run check_console.py console.png
+  if [[ $pictures == yes ]]; then
+    run readme_picture.py overview.png "$QUORATE_BIN_DIR/quorate" dev --
+  fi
 else
   skipped console 'QUORATE_BIN_DIR is not set'
 fi
