@@ -325,7 +325,7 @@ impl Nemesis {
             }
             Fault::WallClock { who, ms } => {
                 let id = Self::who(*who)?;
-                // Before a group has its own clock, it trusts the wall clock: see "Clocks" in the manual's edge cases.
+                // Before a group has its own clock, it trusts the wall clock: see docs/reference/mixed-versions.md.
                 let has_clocks = |node: Rc<Node>| {
                     let mut groups = node.groups().into_iter();
                     groups.all(|group| group.state().level() >= FormatLevel::PRODUCERS)
