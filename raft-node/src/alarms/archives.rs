@@ -53,9 +53,11 @@ impl Archive {
         }
     }
 
+    /// Rounds after the last report are unknown here, so `quorate archive status` may show less.
     fn behind(&self) -> Option<String> {
         let is_behind = self.exposure_ms > self.max_exposure_ms?;
-        is_behind.then(|| format!("is {} behind", rounded(self.exposure_ms)))
+        let exposure = rounded(self.exposure_ms);
+        is_behind.then(|| format!("is up to {exposure} behind, going by its last report"))
     }
 
     fn incomplete(&self) -> Option<String> {
@@ -179,7 +181,10 @@ mod tests {
     fn the_exposure_grows_until_the_next_report() {
         let at = |now_ms, limit| texts(&[Archive::of("a", &report(limit, 0, false), now_ms)]);
         assert_eq!(at(1_060_000, 60_000), [""; 0]);
-        assert_eq!(at(1_060_001, 60_000), ["archive_behind: Archive a is 61 s behind."]);
+        assert_eq!(
+            at(1_060_001, 60_000),
+            ["archive_behind: Archive a is up to 61 s behind, going by its last report."]
+        );
         assert_eq!(at(u64::MAX, 0), [""; 0], "it has no limit");
         assert_eq!(at(0, 60_000), [""; 0], "this clock is behind that of the report");
     }
@@ -192,7 +197,8 @@ mod tests {
         assert_eq!(
             texts(&archives),
             [
-                "archive_behind: Archive a is 10 min behind; archive c is 10 min behind.",
+                "archive_behind: Archive a is up to 10 min behind, going by its last report; \
+                 archive c is up to 10 min behind, going by its last report.",
                 "archive_gap: Archive a has a gap; archive c has 3 gaps.",
                 "archive_damaged: Archive c is damaged.",
             ]

@@ -71,6 +71,31 @@ fn an_expired_token_raises_a_critical_alarm_that_names_it_only_to_principals() {
 }
 
 #[test]
+fn the_command_in_the_refusal_of_an_expired_token_replaces_it() {
+    let cluster = Cluster::secured_as(CLUSTER_ID, 1);
+    let file = cluster.path("token");
+    let name = path(&cluster, "token");
+    run(&cluster, "access add billing --allow read:l");
+    cluster.ok(&["access", "token", "billing", "--valid", "1s", "--save", &name]);
+    let list = || with_token(&cluster, &file, &["log", "list"]);
+    cluster.wait("the expiry", |_| !list().status.success());
+    let refusal = String::from_utf8(list().stderr).expect("text");
+    assert!(!refusal.contains("--certificate"), "{refusal}");
+
+    let profile = format!(
+        "endpoints = [\"{}\"]\nca = \"certs/ca.pem\"\n\
+         certificate = \"certs/client-root.pem\"\nkey = \"certs/client-root.key\"\n",
+        cluster.address(1)
+    );
+    fs::write(cluster.path("admin.toml"), profile).expect("a file");
+    let command = quoted_command(&refusal).replace(" FILE ", &format!(" {name} "));
+    let command = command.replace("ADMIN_PROFILE", &path(&cluster, "admin.toml"));
+    // The shell still has the expired token.
+    cluster.paste_ok(&format!("QUORATE_TOKEN_FILE={name} {command}"));
+    assert!(list().status.success());
+}
+
+#[test]
 fn an_expired_certificate_raises_the_alarm_at_a_node_and_through_a_kafka_gateway() {
     let cluster = Cluster::secured_as(CLUSTER_ID, 1);
     let gateway = gateway_with_tls(&cluster);

@@ -233,7 +233,8 @@ impl Admin {
         let expected = request.expected_revision.map_or(table.revision, AccessRevision);
         let enforced = request.enforced.unwrap_or(table.enforced || expected == AccessRevision(0));
         if expected != table.revision {
-            let (expected, actual) = (expected.0, table.revision.0);
+            let expected = expected.0;
+            let actual = table.revision.0;
             let why =
                 format!("the principals were changed meanwhile: revision {actual}, not {expected}");
             return Err(ApiError::of(ErrorKind::Conflict, why));

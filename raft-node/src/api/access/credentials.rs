@@ -37,6 +37,15 @@ fn not_authenticated(why: &str) -> ApiError {
     ApiError::of(ErrorKind::NotAuthenticated, why)
 }
 
+/// The command names another profile, because the caller's own credentials can't issue a token.
+fn expired_token(principal: &PrincipalName) -> ApiError {
+    let separator = if principal.as_str().starts_with('-') { "-- " } else { "" };
+    not_authenticated(&format!(
+        "the token has expired; an administrator can write a new one to its file with `quorate \
+         --profile ADMIN_PROFILE --no-env access token --save FILE {separator}{principal}`"
+    ))
+}
+
 impl Credentials {
     /// The credentials of a request.
     #[must_use]
@@ -147,9 +156,7 @@ impl Credentials {
                     uses.note(Use::of_token(&token.principal, *hash, token.lifetime, now_ms));
                 }
                 if token.lifetime.ends_ms <= now_ms {
-                    return Err(not_authenticated(
-                        "the token has expired; `quorate access token` issues a new one",
-                    ));
+                    return Err(expired_token(&token.principal));
                 }
                 Ok(token.principal.clone())
             }

@@ -119,6 +119,8 @@ fn advice(error: &Error) -> Option<String> {
         return Some(advice.to_owned());
     }
     Some(match error.kind() {
+        // The message has the command that replaces the token.
+        ErrorKind::NotAuthenticated if error.message().contains("the token has expired") => return None,
         ErrorKind::NotAuthenticated => {
             "name a certificate with --certificate and --tls-key, or a token with --token-file".into()
         }

@@ -22,8 +22,14 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The first of these nodes whose certificate none of the `authorities` has issued. This blocks.
 pub(super) fn first_untrusted(authorities: &Path, urls: Vec<String>) -> Option<String> {
-    // Any other failure is the outage that the caller has already found.
-    urls.into_iter().find(|url| is_untrusted(authorities, url).unwrap_or(false))
+    urls.into_iter().find(|url| match is_untrusted(authorities, url) {
+        Ok(is_untrusted) => is_untrusted,
+        Err(error) => {
+            // The caller warns of the outage, which is the usual reason.
+            tracing::debug!(%url, %error, "can't check who has issued the node's certificate");
+            false
+        }
+    })
 }
 
 fn is_untrusted(authorities: &Path, url: &str) -> Result<bool, Box<dyn Error>> {
@@ -43,10 +49,11 @@ fn is_untrusted(authorities: &Path, url: &str) -> Result<bool, Box<dyn Error>> {
     let Err(failure) = session.complete_io(&mut stream) else { return Ok(false) };
     let refusal = failure.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     // An authority that was created again has the same name, but another key.
-    Ok(matches!(
+    let has_other_issuer = matches!(
         refusal,
         Some(rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature
         ))
-    ))
+    );
+    if has_other_issuer { Ok(true) } else { Err(failure.into()) }
 }
