@@ -14,7 +14,7 @@ use super::{
     admin::Admin,
     errors::ApiError,
     logs,
-    topic_shares::{GATEWAYS_LOG, Shares, gateway},
+    topic_shares::{GATEWAYS_LOG, Shares, gateways},
 };
 use crate::{
     advice,
@@ -132,8 +132,7 @@ impl Admin {
                 }
                 shares.add(&log, &cursors, cursors.len() == CURSORS);
                 if log.name == GATEWAYS_LOG {
-                    kafka_gateways
-                        .extend(cursors.iter().filter_map(|found| gateway(found, idle_ms)));
+                    kafka_gateways.extend(gateways(&cursors, idle_ms));
                 }
                 let log = Some(LogInfo { attributes: None, ..log });
                 activity.push(wire::LogActivity { log, cursors: cursors.len() as u32 });

@@ -8,14 +8,38 @@ use quorate_proto::{
     v1::LogInfo,
 };
 use quorate_state_machine::{cursor::is_consumer, read::CursorDescription};
+use serde::Deserialize;
 
 /// A Kafka gateway holds a claim on the cursor of this log that is named after its id. The cursor's
 /// state is its address.
 pub(super) const GATEWAYS_LOG: &str = "_kafka/brokers";
 
+/// What a node reads of the state of a gateway's second cursor, `options-ID`.
+#[derive(Deserialize)]
+struct Published {
+    /// The gateway was shut down on purpose.
+    #[serde(default)]
+    stopped: bool,
+}
+
+/// The gateways in the `cursors` of [`GATEWAYS_LOG`], except those that were shut down on purpose.
+///
 /// `idle_ms` is the time since the group's last entry. Only entries advance the clock of leases, and
 /// none may follow the last gateway's exit.
-pub(super) fn gateway(found: &CursorDescription, idle_ms: u64) -> Option<KafkaGateway> {
+pub(super) fn gateways(cursors: &[CursorDescription], idle_ms: u64) -> Vec<KafkaGateway> {
+    let all = cursors.iter().filter_map(|found| gateway(found, idle_ms));
+    all.filter(|gateway| gateway.up || !was_stopped(gateway, cursors)).collect()
+}
+
+fn was_stopped(gateway: &KafkaGateway, cursors: &[CursorDescription]) -> bool {
+    let name = format!("options-{}", gateway.id);
+    let Some(found) = cursors.iter().find(|found| found.name.as_str() == name) else {
+        return false;
+    };
+    serde_json::from_slice::<Published>(&found.cursor.state).is_ok_and(|state| state.stopped)
+}
+
+fn gateway(found: &CursorDescription, idle_ms: u64) -> Option<KafkaGateway> {
     let now = found.now.saturating_add(idle_ms);
     Some(KafkaGateway {
         id: found.name.as_str().parse().ok()?,

@@ -23,7 +23,8 @@ pub(crate) async fn produce(
     request: Request,
 ) -> Result<Answer, Closed> {
     let (client_id, message) = request.decode::<ProduceRequest>()?;
-    let (reply, is_answered) = (request.reply(), message.acks != 0);
+    let reply = request.reply();
+    let is_answered = message.acks != 0;
     drop(request);
     let gateway = call.gateway.clone();
     let appended = pipeline.submit(Call { client_id, ..call }, message).await;
@@ -43,7 +44,8 @@ fn check_unanswered(answer: &ProduceResponse) -> Result<(), Closed> {
     let Some(failed) = partitions.find(|partition| partition.error_code != 0) else {
         return Ok(());
     };
-    let (code, message) = (failed.error_code, failed.error_message.as_deref().unwrap_or_default());
+    let code = failed.error_code;
+    let message = failed.error_message.as_deref().unwrap_or_default();
     Err(Closed::Because(format!("a batch with acks=0 failed with error {code}: {message}")))
 }
 
@@ -54,7 +56,8 @@ fn unlisted(why: Refusal) -> Closed {
 /// The answer to any other request of an authenticated caller. Nothing happens until it is awaited.
 pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
     if request.key == ApiKey::Metadata {
-        let ((client_id, message), reply) = (request.decode()?, request.reply());
+        let (client_id, message) = request.decode()?;
+        let reply = request.reply();
         return Ok(Box::pin(async move {
             let call = Call { client_id, ..call };
             // It has no error that clients accept for the whole request, and an empty list would mean that all topics are gone.
@@ -64,7 +67,8 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
         }));
     }
     if request.key == ApiKey::DescribeTopicPartitions {
-        let ((client_id, message), reply) = (request.decode()?, request.reply());
+        let (client_id, message) = request.decode()?;
+        let reply = request.reply();
         let call = Call { client_id, ..call };
         return Ok(Box::pin(async move {
             let answer =
@@ -87,7 +91,8 @@ pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
         ($($key:ident => $handler:path,)+) => {
             match request.key {
                 $(ApiKey::$key => {
-                    let ((client_id, message), reply) = (request.decode()?, request.reply());
+                    let (client_id, message) = request.decode()?;
+                    let reply = request.reply();
                     let call = Call { client_id, ..call };
                     Ok(Box::pin(async move {
                         let answer = $handler(&call, message).await;

@@ -64,7 +64,6 @@ pub fn run<'a>(
         let starting = async {
             service.wait_for_credentials(global, Site::Own).await;
             service.watch_cluster(global, Site::Own);
-            service.announce(global, &advertised.to_string());
             let tls = start::open_tls(args, global, &advertised.host, &service).await?;
             let sorted = sort_endpoints(global).await;
             let own = sdk::listening_client(&sorted, |_| {})?;
@@ -72,6 +71,8 @@ pub fn run<'a>(
             let options = Options { tls: tls.is_some(), require_token, metrics };
             let addresses = (address, &advertised);
             let joined = start::join(&own, addresses, args.broker_id, options, &service).await?;
+            // A gateway that still waits for its certificate or its lease is not running.
+            service.announce(global, &advertised.to_string());
             Ok::<_, Failure>((tls.map(Arc::new), sorted, own, joined))
         };
         let (tls, global, own, joined) = tokio::select! {

@@ -22,6 +22,8 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 pub(crate) const SITE_TIMEOUT: Duration = Duration::from_secs(3);
 /// By then all gateways have arrived at a new home.
 pub(crate) const MOVE_WITHIN: Duration = Duration::from_secs(6);
+/// How often a change of a topic checks whether its client has learned of a new writing site.
+const CHECK_CLIENT_EVERY: Duration = Duration::from_millis(50);
 
 /// A period in which one site of a link writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +90,19 @@ impl Reports {
         has_left_origin && !covered.any(|pattern| patterns::matches(pattern, topic))
     }
 
+    /// Whether another site has taken over the topic from `site`, which may not know that.
+    fn is_superseded(&self, site: usize, topic: &str) -> bool {
+        let covers =
+            |link: &&LinkStatus| link.patterns.iter().any(|logs| patterns::matches(logs, topic));
+        let has_successor = |link: &LinkStatus| {
+            let mut all = self.0.iter().flatten().flat_map(|who| &who.links);
+            all.any(|new| {
+                new.id == link.id && new.term > link.term && new.role() == LinkRole::Source
+            })
+        };
+        self.0[site].iter().flat_map(|who| &who.links).filter(covers).any(has_successor)
+    }
+
     /// Where a gateway has to move from `home`. It waits until the new site is open.
     fn next_home(&self, home: Home) -> Option<Home> {
         let link = self.newest().filter(Newest::is_open)?;
@@ -115,7 +130,11 @@ impl Newest<'_> {
 pub(crate) struct Sites {
     /// Each calls one site as the gateway's own principal.
     clients: Vec<Client>,
+    /// The index of the [`Origin`].
+    origin: usize,
     reports: Mutex<Reports>,
+    /// For each site, whether it has answered the last question.
+    answers: Mutex<Vec<bool>>,
     home: Mutex<Home>,
     moved: Mutex<Option<Instant>>,
 }
@@ -141,8 +160,11 @@ impl Sites {
         let own_word = reports.0[site].as_ref().map(|who| &who.cluster_id);
         let cluster_id = own_word.or(link.map(|link| &link.row.peer_cluster_id));
         let cluster_id = cluster_id.expect("the site or its peer has answered").clone();
+        let answers = reports.0.iter().map(Option::is_some).collect();
         let sites = Self {
             clients,
+            origin: site,
+            answers: Mutex::new(answers),
             reports: Mutex::new(reports),
             home: Mutex::new(home),
             moved: Mutex::default(),
@@ -184,6 +206,35 @@ impl Sites {
         self.are_several() && self.reports.lock().is_left_at_origin(topic)
     }
 
+    /// Waits until a caller's `client` has learned of any promotion that concerns the topic. A client
+    /// asks the sites only once a second, and the old site accepts changes until a runner reaches it.
+    ///
+    /// Returns `false` if the client would still call the old site after [`MOVE_WITHIN`].
+    pub async fn await_writer(&self, client: &Client, topic: &str) -> bool {
+        if !self.are_several() {
+            return true;
+        }
+        // The clients of callers have the origin as their first site.
+        let mut answers = self.answers.lock().clone();
+        answers[..=self.origin].rotate_right(1);
+        // A site that is off must not delay every change by a timeout.
+        let questions =
+            client.each_site().into_iter().zip(answers).map(|(site, answers)| async move {
+                if answers { ask(&site).await.ok() } else { None }
+            });
+        let reports = Reports(join_all(questions).await);
+        let deadline = Instant::now() + MOVE_WITHIN;
+        // While the client knows no writing site, the change waits for one itself.
+        while client.writing_site(topic).await.is_ok_and(|site| reports.is_superseded(site, topic))
+        {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            sleep(CHECK_CLIENT_EVERY).await;
+        }
+        true
+    }
+
     /// Whether the home is a mirror that has been the source. In doubt it is, so clients retry.
     pub async fn has_handed_over(&self) -> bool {
         let was_source = |link: &LinkStatus| link.role() == LinkRole::Copy && link.term > 1;
@@ -203,6 +254,7 @@ impl Sites {
             (0..self.clients.len()).map(ask_again).collect();
         while let Some((site, answer)) = asking.next().await {
             asking.push(ask_again(site));
+            self.answers.lock()[site] = answer.is_ok();
             // A site may be off on purpose. If it is the home, the lease reports that.
             let Ok(who) = answer else { continue };
             let mut reports = self.reports.lock();
@@ -261,8 +313,14 @@ mod tests {
         let report = |site: u8| {
             let (role, term) = sites[usize::from(site)]?;
             let peer_cluster_id = vec![1 - site].into();
-            let link =
-                LinkStatus { role: role.into(), term, peer_cluster_id, ..Default::default() };
+            let patterns = vec!["linked.*".to_owned()];
+            let link = LinkStatus {
+                role: role.into(),
+                term,
+                peer_cluster_id,
+                patterns,
+                ..Default::default()
+            };
             Some(WhoAmIResponse {
                 cluster_id: vec![site].into(),
                 links: vec![link],
@@ -286,6 +344,17 @@ mod tests {
             let link = reports.newest().unwrap();
             assert_eq!((link.home().site, link.origin()), (home, origin), "{sites:?}");
         }
+    }
+
+    #[test]
+    fn a_site_is_superseded_for_linked_topics_once_a_later_term_is_open() {
+        let superseded =
+            |sites, topic| [0, 1].map(|site| reports(sites).is_superseded(site, topic));
+        let promoted = [Some((Source, 1)), Some((Source, 2))];
+        assert_eq!(superseded(promoted, "linked.a"), [true, false]);
+        assert_eq!(superseded(promoted, "outside"), [false, false]);
+        assert_eq!(superseded([Some((Copy, 2)), Some((Copy, 1))], "linked.a"), [false, false]);
+        assert_eq!(superseded([Some((Source, 1)), None], "linked.a"), [false, false]);
     }
 
     #[test]

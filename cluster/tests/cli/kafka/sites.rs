@@ -253,17 +253,10 @@ fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
     gateway.connect().create_topic("early", 1, &[]);
     runner.stop();
     us.ok(&["mirror", "promote", "dr", "--force"]);
-    us.wait("the gateway to move", |_| has_printed(&gateway, "moving the broker"));
-
-    // The gateway's client for topics learns of the promotion separately, a moment later.
-    let mut attempts = 0;
-    us.wait("new topics to follow the promotion", |_| {
-        attempts += 1;
-        let name = format!("linked.probe{attempts}");
-        gateway.connect().create_topic(&name, 1, &[]);
-        us.quorate(&["log", "describe", &name]).status.success()
-    });
+    // The old site still accepts changes, and the gateway's clients have not asked for news yet.
     gateway.connect().create_topic("linked.new", 1, &[]);
+
+    us.wait("the gateway to move", |_| has_printed(&gateway, "moving the broker"));
     gateway.connect().create_topic("outside", 1, &[]);
     eu.wait("the automatic creation", |_| {
         gateway.connect().call(9, &lookup("automatic", true)).topics[0].error_code == 0
@@ -271,6 +264,7 @@ fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
     let names = ["early", "linked.new", "outside", "automatic"];
     let is_at_new_site = |name| us.quorate(&["log", "describe", name]).status.success();
     assert_eq!(names.map(is_at_new_site), [false, true, false, false]);
+    eu.fails(&["log", "describe", "linked.new"], 1);
     let is_named = |name| has_printed(&gateway, &format!("no link covers the topic {name:?}"));
     assert_eq!(names.map(is_named), [false, false, true, true]);
 }

@@ -1,9 +1,13 @@
 //! What the status page shows of topics and gateways.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::harness::Gateway;
-use crate::{cluster::Cluster, placement_status::page};
+use crate::{
+    cluster::{Cluster, TIMEOUT},
+    placement_status::page,
+    sites::block_on,
+};
 
 #[test]
 fn the_page_adds_up_the_lag_of_a_topic_and_notices_that_the_only_gateway_is_down() {
@@ -29,4 +33,23 @@ fn the_page_adds_up_the_lag_of_a_topic_and_notices_that_the_only_gateway_is_down
     cluster.wait("the gateway is up", |cluster| shows(cluster, true));
     drop(gateway);
     cluster.wait("the gateway is down", |cluster| shows(cluster, false));
+}
+
+#[test]
+fn a_gateway_that_was_shut_down_leaves_the_page_until_it_returns() {
+    let cluster = Cluster::of(1);
+    let mut gateway = Gateway::start(&cluster, &[]);
+    let address = gateway.address.clone();
+    let listed = |up: bool| json!([{"id": 1, "address": address, "up": up}]);
+    let wait_for = |what: &str, wanted: Value| {
+        cluster.wait(what, |cluster| page(cluster, 1)["kafka_gateways"] == wanted);
+    };
+    wait_for("the gateway is up", listed(true));
+    assert!(block_on(gateway.process.stop(TIMEOUT)).unwrap().success());
+    wait_for("the gateway has left", json!([]));
+
+    gateway.restart(&cluster);
+    wait_for("the gateway is back", listed(true));
+    drop(gateway);
+    wait_for("a crash is shown again", listed(false));
 }

@@ -230,6 +230,25 @@ fn a_kafka_gateway_presents_its_new_certificate() {
     assert_eq!(presented(&cluster, &gateway.clients), in_file());
 }
 
+#[test]
+fn a_kafka_gateway_is_not_listed_while_it_waits_for_its_certificate() {
+    let cluster = Cluster::secured_as(ID, 1);
+    let mut command = cluster.command(&["gateway"]);
+    command.arg("--kafka-certificate").arg(cluster.path("own.pem"));
+    command.arg("--kafka-key").arg(cluster.path("own.key"));
+    let kafka = Monitored::start(&cluster, "kafka", command);
+    kafka.wait_for_problem(&cluster, "credential_file");
+    let is_listed =
+        |gateway: &Monitored| text(&cluster.quorate(&["status"]).stdout).contains(&gateway.clients);
+    // By the time that a later service is listed, a report would have arrived.
+    let http = Monitored::start(&cluster, "http", cluster.command(&["gateway"]));
+    http.wait(&cluster, "the HTTP gateway is listed", || is_listed(&http));
+    assert!(!is_listed(&kafka));
+
+    certify(&cluster, &authority_of(&cluster), "kafka", 10);
+    kafka.wait(&cluster, "the Kafka gateway is listed", || is_listed(&kafka));
+}
+
 /// `quorate archive run` for the bucket, with the keys in `file`.
 pub fn archive_to(cluster: &Cluster, bucket: &Bucket, file: &Path, options: &[&str]) -> Command {
     let mut command = cluster.command(&["archive", "run", "--archive", bucket::URL]);

@@ -140,7 +140,8 @@ impl Lease {
 
     /// Takes or renews the lease on `id`. `false`: another gateway has it.
     async fn renew(&self, id: i32) -> Result<bool, Error> {
-        let (cursor, asked) = (id.to_string(), boot_time());
+        let cursor = id.to_string();
+        let asked = boot_time();
         let mut claimed = self.client().claim(LOG, &cursor, &self.options).await;
         if claimed.as_ref().is_err_and(|error| error.kind() == ErrorKind::LogNotFound) {
             create_log(&self.client()).await?;
@@ -151,7 +152,8 @@ impl Lease {
             self.outage.lock().end();
             return Ok(false);
         };
-        let (log, incarnation) = (LOG.to_owned(), Some(claimed.incarnation));
+        let log = LOG.to_owned();
+        let incarnation = Some(claimed.incarnation);
         let held = Acknowledgement { log, cursor, claim, incarnation, ..Default::default() };
         if claimed.state != self.address.as_bytes() {
             let state = Some(self.address.clone().into());
@@ -168,17 +170,25 @@ impl Lease {
         if *self.published_for.lock() == Some((incarnation, lease_claim)) {
             return Ok(());
         }
-        let (log, cursor) = (LOG.to_owned(), cursor_name(id));
-        // A predecessor that died at this step holds the cursor for a moment. The next renewal tries again.
+        // Otherwise the next renewal tries again.
+        if self.store_options(id, self.published.state(lease_claim)).await? {
+            *self.published_for.lock() = Some((incarnation, lease_claim));
+        }
+        Ok(())
+    }
+
+    /// `false`: a predecessor that died at this step still holds the cursor.
+    async fn store_options(&self, id: i32, state: Vec<u8>) -> Result<bool, Error> {
+        let log = LOG.to_owned();
+        let cursor = cursor_name(id);
         let Some(claim) = self.client().claim(LOG, &cursor, &self.options).await?.claim else {
-            return Ok(());
+            return Ok(false);
         };
-        let state = Some(self.published.state(lease_claim).into());
+        let state = Some(state.into());
         let stored =
             Acknowledgement { log, cursor, claim, state, release: true, ..Default::default() };
         self.client().acknowledge(&stored).await?;
-        *self.published_for.lock() = Some((incarnation, lease_claim));
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -353,10 +363,20 @@ impl Brokers {
         Ok(is_listed)
     }
 
-    /// Ends the lease, so that the other gateways take over without waiting for it.
+    /// Ends the lease, so that the other gateways take over without waiting for it. The lease's
+    /// cursor stays, so that the gateway gets the same id when it returns.
     pub async fn leave(&self) -> Result<(), Error> {
+        // After a lapse, another gateway may have the id.
+        let has_id = self.lease.is_live();
         let Some((held, _)) = self.lease.held.lock().take() else { return Ok(()) };
-        self.release(held).await
+        let last_state = self.lease.published.last_state(held.claim);
+        let marking = async {
+            if has_id && let Err(why) = self.lease.store_options(self.own_id(), last_state).await {
+                tracing::warn!("the status page will list this gateway as down: {why}");
+            }
+        };
+        let (released, ()) = tokio::join!(self.release(held), marking);
+        released
     }
 
     /// A gateway that stops and all of its neighbours may release its claim at the same time.
@@ -377,7 +397,8 @@ mod tests {
     fn cursor(id: usize, address: &str, holder: &str, lease_left_ms: u64) -> CursorInfo {
         let claims =
             vec![CursorClaim { claim: 1, worker: worker(holder.as_bytes()), lease_left_ms }];
-        let (name, state) = (id.to_string(), address.to_owned().into());
+        let name = id.to_string();
+        let state = address.to_owned().into();
         CursorInfo { name, state, claims, ..CursorInfo::default() }
     }
 

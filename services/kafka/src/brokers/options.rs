@@ -23,6 +23,15 @@ struct Stored {
     /// The lease of the gateway that wrote this. A later holder of the id may be of an older release.
     claim: u64,
     options: Options,
+    /// The gateway was shut down on purpose. The nodes then leave it off the status page.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stopped: bool,
+}
+
+impl Stored {
+    fn encoded(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("numbers and flags are JSON")
+    }
 }
 
 pub(super) fn cursor_name(id: i32) -> String {
@@ -31,7 +40,12 @@ pub(super) fn cursor_name(id: i32) -> String {
 
 impl Options {
     pub(super) fn state(self, claim: u64) -> Vec<u8> {
-        serde_json::to_vec(&Stored { claim, options: self }).expect("numbers and flags are JSON")
+        Stored { claim, options: self, stopped: false }.encoded()
+    }
+
+    /// The state that a gateway leaves behind when it is shut down.
+    pub(super) fn last_state(self, claim: u64) -> Vec<u8> {
+        Stored { claim, options: self, stopped: true }.encoded()
     }
 
     /// The options of the gateway that has this id at the moment, if it has published them.

@@ -13,7 +13,7 @@ use super::{
     changed, defaults,
     describe::{BROKER, TOPIC, unsupported},
     each::{each_once, error_of, malformed},
-    topics_of,
+    topics_to_change,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -128,7 +128,7 @@ async fn alter(call: &Call, change: &Change<'_>, validate_only: bool) -> Result<
     if change.replaces || change.edits.iter().any(|edit| edit.operation == Operation::Reset) {
         defaults::current(&call.gateway).await.fill_in(&mut change);
     }
-    let topics = topics_of(call).dry_run(validate_only);
+    let topics = topics_to_change(call, name).await?.dry_run(validate_only);
     changed(call, name, topics.configure(name, &change).await)
 }
 

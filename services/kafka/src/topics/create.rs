@@ -20,7 +20,7 @@ use super::{
     defaults::{self, BrokerSettings},
     describe,
     each::{each_once, error_of, malformed},
-    topics_of,
+    topics_of, topics_to_change,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -35,7 +35,7 @@ pub(crate) async fn create_topics(
     let defaults = &*defaults::current(&call.gateway).await;
     let create = |asked| async move {
         let topic = plan(asked, defaults)?;
-        let topics = topics_of(call).dry_run(validate_only);
+        let topics = topics_to_change(call, topic.name()).await?.dry_run(validate_only);
         let warning = warn_if_left_at_origin(call, topic.name());
         let created = changed(call, topic.name(), topics.create(&topic).await);
         created.map_err(|refusal| match warning.filter(|_| is_outage(&refusal)) {
@@ -145,6 +145,7 @@ async fn grow(
 ) -> Result<(), Refusal> {
     let name = asked.name.as_str();
     let count = check_count(asked.count.into())?;
+    let topics = topics_to_change(call, name).await?.dry_run(validate_only);
     // Some clients send an empty list instead of null.
     let assigned = asked.assignments.as_ref().map_or(0, Vec::len);
     if assigned != 0 {
@@ -154,7 +155,6 @@ async fn grow(
             return Err(Refusal::new(ResponseError::InvalidReplicaAssignment, message));
         }
     }
-    let topics = topics_of(call).dry_run(validate_only);
     let remark = match topics.grow(name, count).await {
         Ok(grown) if grown.from == count && grown.created == 0 => {
             "and can only get more".to_owned()

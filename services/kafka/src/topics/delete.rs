@@ -20,7 +20,7 @@ use super::{
     each::{each, each_once, error_of, malformed},
     find,
     ids::{topic_id, unknown_id},
-    topics_of,
+    topics_of, topics_to_change,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -54,7 +54,8 @@ async fn delete(call: &Call, asked: &DeleteTopicState) -> Result<TopicName, Refu
     match (&asked.name, id.is_nil()) {
         (Some(name), true) => {
             check_name(name)?;
-            changed(call, name, topics_of(call).delete(name).await)?;
+            let topics = topics_to_change(call, name).await?;
+            changed(call, name, topics.delete(name).await)?;
             Ok(name.clone())
         }
         (Some(name), false) if !name.is_empty() => {
@@ -67,12 +68,12 @@ async fn delete(call: &Call, asked: &DeleteTopicState) -> Result<TopicName, Refu
 
 /// Never deletes another topic that has taken the name.
 async fn delete_by_id(call: &Call, id: Uuid) -> Result<TopicName, Refusal> {
-    let topics = topics_of(call);
     // A topic whose deletion was interrupted is unknown, and this request has to finish that.
     let name = match call.gateway.topics.current_by_id(call, id).await {
         Err(refusal) if refusal.error != ResponseError::UnknownTopicId => return Err(refusal),
         _ => call.gateway.topics.name_behind(id).ok_or_else(|| unknown_id(id))?,
     };
+    let topics = topics_to_change(call, &name).await?;
     let topic = topics.lookup(&name).await?.filter(|topic| topic_id(&topic.log) == id);
     let topic = topic.ok_or_else(|| unknown_id(id))?;
     changed(call, &name, topics.remove(&topic).await)?;

@@ -33,7 +33,7 @@ use super::{
     defaults::{self, BrokerSettings},
     each::before,
     survey::{Survey, find_if_down},
-    topics_of, unknown,
+    topics_to_change, unknown,
 };
 use crate::{brokers::Broker, call::Call, refusal::Refusal};
 
@@ -265,7 +265,7 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
 
 async fn create_missing(call: &Call, name: &str, defaults: &BrokerSettings) -> Result<(), Refusal> {
     let client = &call.caller.client;
-    let topics = topics_of(call);
+    let topics = topics_to_change(call, name).await?;
     // A topic without partitions or settings is a plain log.
     if defaults.partitions() > 1 || *defaults.for_topics() != Settings::default() {
         let topic = Topic::new(name, defaults.partitions(), defaults.for_topics().clone());

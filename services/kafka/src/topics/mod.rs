@@ -32,6 +32,7 @@ mod sizes;
 mod survey;
 mod upgrade;
 
+use kafka_protocol::ResponseError;
 use quorate_client::topic::{self, Topic, TopicError};
 
 pub(crate) use self::{
@@ -65,6 +66,18 @@ pub(crate) fn log_name(topic: &str, index: i32) -> String {
 /// The cluster's topics, with the caller's permissions.
 fn topics_of(call: &Call) -> topic::Topics {
     call.caller.client.topics().administrator(call.caller.administrator)
+}
+
+/// The same for a change of the topic `name`, which must not go to a site that another one has replaced.
+async fn topics_to_change(call: &Call, name: &str) -> Result<topic::Topics, Refusal> {
+    if Box::pin(call.gateway.sites.await_writer(&call.caller.client, name)).await {
+        return Ok(topics_of(call));
+    }
+    let message = format!(
+        "another site has taken over the topic {name:?}, and the gateway has not reached it yet; \
+         nothing was changed, so try again"
+    );
+    Err(Refusal::new(ResponseError::RequestTimedOut, message))
 }
 
 /// A topic whose name Kafka allows. That hides single partitions and internal logs.
