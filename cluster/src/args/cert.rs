@@ -130,7 +130,9 @@ pub struct ShowArgs {
     quorate cert renew certs/node-1.pem certs/node-2.pem\n\n\
     The new certificate has the same identity as the old one, and a new key; both files are \
     replaced, and keep their owner and permissions. Nodes reload them within seconds, and clients \
-    for their next connection. The old certificate stays valid until it expires or is revoked.")]
+    for their next connection. The old certificate stays valid until it expires or is revoked. \
+    A certificate that a revocation list in its directory (*.crl) names is refused. This command \
+    doesn't ask the cluster, so it doesn't know of quorate cert revoke.")]
 pub struct RenewArgs {
     /// Certificates, with their keys next to them; ca.pem has to be in the same directory
     #[arg(required = true, value_name = "FILE")]
@@ -150,7 +152,8 @@ pub struct RenewArgs {
     quorate cert check /etc/quorate/node-1.pem --min-days 30\n\n\
     The exit code is 1 if something is wrong. The list shows which authority issued each \
     certificate: an old authority can be removed from ca.pem when no certificate in use is from \
-    it.")]
+    it. Revocation lists in a certificate's directory (*.crl) are checked, but not the \
+    revocations that quorate cert revoke has stored in the cluster.")]
 pub struct CheckArgs {
     /// Certificates, with their keys next to them [default: all in certs if it exists, otherwise
     /// those that quorate-node init created]

@@ -1,10 +1,12 @@
 //! `quorate cert`: the certificates of a cluster. Only `revoke` needs a node.
 //!
 //! - `files`: reading and writing PEM files.
+//! - `lists`: whether a revocation list names a certificate.
 //! - `report`: what certificates say, and whether they fit together.
 //! - `revoke`: revokes a client's certificate in the cluster.
 
 pub mod files;
+mod lists;
 mod report;
 pub mod revoke;
 
@@ -160,6 +162,17 @@ fn renew(args: &RenewArgs, output: Output) -> Result<(), Failure> {
             Failure::refused(format!("{}: the certificate {what}", file.display()))
                 .advise("renew it where it was issued; quorate cert init makes a new authority")
         })?;
+        if let Some(list) = lists::revoking(file, &dir.join(AUTHORITIES))? {
+            return Err(Failure::refused(format!(
+                "{}: the certificate is revoked in {}; nothing was renewed",
+                file.display(),
+                list.display()
+            ))
+            .advise(
+                "leave it out, or delete it. If its owner is to have access again, issue a new one \
+                 with quorate cert client or quorate cert node, and --force",
+            ));
+        }
         let addresses = old.addresses.iter().map(ToString::to_string);
         let addresses = old.names.iter().cloned().chain(addresses).collect();
         let issuer = Issuer::open(dir, args.authority_key.as_deref())?;

@@ -23,6 +23,7 @@ use serde::Serialize;
 use super::{
     AUTHORITIES,
     files::{self, Pair},
+    lists,
 };
 use crate::args::{CheckArgs, ShowArgs};
 
@@ -208,12 +209,16 @@ pub fn check(args: &CheckArgs, output: Output) -> Result<Exit, Failure> {
         let too_short = days_left < i64::from(args.min_days);
         let soon =
             || format!("it is valid for {days_left} more days: renew it with quorate cert renew");
+        let revoked = lists::revoking(file, &authorities)?
+            .map(|list| format!("it is revoked in {}", list.display()));
         checked.certificates.push(Row {
             file: file.clone(),
             identity: leaf.identity.as_ref().map(ToString::to_string),
             authority,
             days_left,
-            problem: problem(file, authorities).or_else(|| too_short.then(soon)),
+            problem: revoked
+                .or_else(|| problem(file, authorities))
+                .or_else(|| too_short.then(soon)),
         });
     }
     output.answer(&checked, || table(&checked, output.color))?;
