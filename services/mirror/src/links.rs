@@ -9,7 +9,7 @@ use quorate_proto::patterns;
 
 use crate::{
     Error, Limits, Mirror, Result,
-    site::{Site, is_copy},
+    site::{Site, is_copy, overlap},
     topics::check_whole,
 };
 
@@ -41,6 +41,9 @@ impl Mirror {
             )));
         }
         check_bound(&source, patterns, limits.max_loss_ms)?;
+        if copy.rows.is_empty() {
+            refuse_ring(&source, &copy, patterns)?;
+        }
         let mut created = false;
         // The copy is first, because it may refuse. A source with a bound on loss would then stop its writers.
         for (site, peer, role) in
@@ -112,6 +115,34 @@ async fn refuse_existing_logs(copy: &Site, patterns: &[String]) -> Result<()> {
             copy.address()
         ))),
     }
+}
+
+/// Refuses to make `copy` a mirror of logs that `source` gets from it through a third site. A node
+/// refuses a ring of two sites itself, and the two ends of a link can't see one of four or more.
+fn refuse_ring(source: &Site, copy: &Site, patterns: &[String]) -> Result<()> {
+    for outgoing in copy.others.iter().filter(|row| !is_copy(row)) {
+        let closes_ring = |incoming: &&LinkStatus| {
+            is_copy(incoming)
+                && incoming.peer_cluster_id == outgoing.peer_cluster_id
+                && have_common_logs(patterns, &outgoing.patterns, &incoming.patterns)
+        };
+        if let Some(incoming) = source.others.iter().find(closes_ring) {
+            return Err(Error::State(format!(
+                "link {:?} would close a ring with the links {:?} and {:?}, so no site could write \
+                 its logs; nothing was changed. Choose other patterns, or delete one of those links",
+                copy.name, outgoing.name, incoming.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether some name matches a pattern of each list.
+fn have_common_logs(first: &[String], second: &[String], third: &[String]) -> bool {
+    first.iter().any(|a| {
+        let mut shared = second.iter().filter(|b| overlap(a, b));
+        shared.any(|b| third.iter().any(|c| overlap(a, c) && overlap(b, c)))
+    })
 }
 
 /// The bound works by refusing appends at the link's source.

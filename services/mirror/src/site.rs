@@ -66,6 +66,11 @@ fn covers(wider: &str, pattern: &str) -> bool {
     wider == pattern || patterns::matches(wider, pattern)
 }
 
+/// Whether some name matches both patterns.
+pub(crate) fn overlap(one: &str, other: &str) -> bool {
+    covers(one, other) || covers(other, one)
+}
+
 impl Site {
     /// Unless `linearizable`, the rows may be outdated, and groups may be missing.
     pub fn read<'a>(
@@ -127,9 +132,9 @@ impl Site {
 
     /// Another link that has this role here, for some of the logs that match `patterns`.
     pub fn neighbour(&self, role: LinkRole, patterns: &[String]) -> Option<&str> {
-        let overlap = |a: &String| patterns.iter().any(|b| covers(a, b) || covers(b, a));
+        let is_shared = |a: &String| patterns.iter().any(|b| overlap(a, b));
         let mut others = self.others.iter().filter(|row| row.role() == role);
-        others.find(|row| row.patterns.iter().any(overlap)).map(|row| row.name.as_str())
+        others.find(|row| row.patterns.iter().any(is_shared)).map(|row| row.name.as_str())
     }
 
     /// Whether all logs that match `patterns` are copies through other links, so that this site writes none of them.

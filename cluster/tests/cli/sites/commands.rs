@@ -175,6 +175,11 @@ fn a_chain_refuses_what_would_not_work_at_its_end_or_would_destroy_it() {
     asia.ok(&line("create", &us, &["--logs", "a/b/*"]));
     has(&asia.fails(&line("set", &us, &["--max-loss", "2s"]), 1), "would have no effect");
     has(&asia.fails(&line("switch", &us, &[]), 1), "switch that link there first");
+    let back = |logs| ["mirror", "create", "back", "--from", asia.profile.as_str(), "--logs", logs];
+    has(&eu.fails(&back("a/b/c"), 1), "would close a ring with the links \"up\" and \"dr\"");
+    // These logs don't travel from us to asia, so asia writes them.
+    eu.ok(&back("a/c/*"));
+    eu.ok(&["mirror", "delete", "back", "--from", &asia.profile]);
     let delete = ["mirror", "delete", "up", "--from", &eu.profile, "--delete-copies"];
     has(&us.fails(&delete, 1), "delete that link first");
     asia.ok(&line("delete", &us, &[]));

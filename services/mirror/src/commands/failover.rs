@@ -87,6 +87,8 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
             "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
              The other site may accept appends until a runner reaches it. When it is back, run:\n  \
              quorate mirror rejoin --from {from} --save-lost DIR {operand}\n\
+             That reports lost records, logs and deletions, but not lost changes of cursors, trims \
+             and settings.\n\
              Other mirrors of that site can follow this one; see quorate mirror follow --help.\n",
             bound.unwrap_or_default()
         ),
