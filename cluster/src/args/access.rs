@@ -74,7 +74,7 @@ pub struct AddPrincipalArgs {
     /// Limit its appended bytes per second on each node, such as 10m; 0 removes the limit
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     pub bytes_per_s: Option<u64>,
-    /// Limit the size of the logs that it creates, per group, such as 50GiB; 0 removes the limit
+    /// Limit the size of the logs that it creates, all together, such as 50GiB; 0 removes the limit
     #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes_or_zero)]
     pub stored_bytes: Option<u64>,
 }

@@ -221,3 +221,12 @@ fn the_examples_in_the_manual_are_those_of_the_conformance_tests() {
         assert!(fs::read_to_string(root.join(file)).unwrap().ends_with(example), "{file}");
     }
 }
+
+#[test]
+fn a_command_that_waits_for_its_own_lock_is_warned() {
+    let cluster = Cluster::of(1);
+    let inner = [env!("CARGO_BIN_EXE_quorate"), "lock", "job", "--wait", "100ms", "--", "true"];
+    let nested = cluster.quorate(&[&["lock", "job", "--"][..], &inner].concat());
+    assert!(!nested.status.success(), "{nested:?}");
+    assert_eq!(text(&nested.stderr).matches("it waits for itself").count(), 1, "{nested:?}");
+}

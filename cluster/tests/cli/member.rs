@@ -314,10 +314,13 @@ fn with_placement_nodes_hand_their_replicas_on() {
     cluster.ok(&["placement", "--wait", "1m"]);
     refuses(&cluster, "group move 1 --from 1 --to 2", "already");
     refuses(&cluster, "group move 2 --from 1 --to 4", "no group 2");
-    assert_eq!(
-        cluster.ok(&["group", "move", "1", "--from", "2", "--to", "4"]),
-        "group 1 is on nodes 1, 3, 4\n"
-    );
+    let moved = cluster.quorate(&["group", "move", "1", "--from", "2", "--to", "4"]);
+    assert_eq!(text(&moved.stdout), "group 1 is on nodes 1, 3, 4\n", "{moved:?}");
+    assert!(text(&moved.stderr).contains("balancing may move the replica again"), "{moved:?}");
+    cluster.wait("a new leader, with a note on balancing", |cluster| {
+        let led = cluster.quorate(&["member", "lead", "3", "--group", "1"]);
+        text(&led.stderr).contains("balancing may move the leaders again")
+    });
     cluster.ok(&["member", "remove", "1"]);
     cluster.ok(&["group", "split", "1"]);
     let now = cluster.json(&["placement", "--wait", "1m"]);

@@ -1,6 +1,9 @@
 //! `quorate log retention`.
 
-use crate::{advice::command_in, cluster::Cluster};
+use crate::{
+    advice::command_in,
+    cluster::{Cluster, text},
+};
 
 #[test]
 fn limits_are_previewed_set_and_removed() {
@@ -27,8 +30,10 @@ fn a_preview_leaves_out_what_a_cursor_keeps() {
     cluster.quorate_with(&["append", "l", "--create", "--batch-records", "1"], b"a\nb\nc\nd\ne\n");
     cluster.ok(&["cursor", "move", "l", "c", "--to", "1"]);
     cluster.ok(&["cursor", "hold", "l", "c", "--max-bytes", "1MiB"]);
-    let preview = cluster.ok(&["log", "retention", "l", "--max-records", "2", "--dry-run"]);
-    assert_eq!(preview, "l: 1 of 5 records would be trimmed: those below offset 1\n");
+    let preview = cluster.quorate(&["log", "retention", "l", "--max-records", "2", "--dry-run"]);
+    assert_eq!(text(&preview.stdout), "l: 1 of 5 records would be trimmed: those below offset 1\n");
+    let note = text(&preview.stderr);
+    assert!(note.contains("leaves out the records that the cursor \"c\" holds"), "{note}");
 }
 
 #[test]
@@ -78,7 +83,7 @@ fn a_full_queue_accepts_work_again_once_all_cursors_have_acknowledged() {
         "--trim-acknowledged",
     ]);
     cluster.quorate_with(&["append", "l"], b"a\nb\nc\n");
-    let full = crate::cluster::text(&cluster.quorate_with(&["append", "l"], b"d\n").stderr);
+    let full = text(&cluster.quorate_with(&["append", "l"], b"d\n").stderr);
     assert!(full.contains("3 of at most 3 records") && full.contains("--update"), "{full}");
     let peek = cluster.fails(&["consume", "l", "--cursor", "peek", "--start", "end"], 1);
     assert!(peek.contains("trimmed unread"), "{peek}");
@@ -92,7 +97,7 @@ fn a_full_queue_accepts_work_again_once_all_cursors_have_acknowledged() {
     assert_eq!(cluster.ok(&["read", "l"]), "c\nd\ne\n");
     let tail = cluster.quorate(&["tail", "l", "--from", "0", "--limit", "1", "--skip-trimmed"]);
     assert_eq!(tail.stdout, b"c\n");
-    assert!(crate::cluster::text(&tail.stderr).contains("offsets 0 to 1 were trimmed"), "{tail:?}");
+    assert!(text(&tail.stderr).contains("offsets 0 to 1 were trimmed"), "{tail:?}");
 
     // The advised command keeps the other settings, so the full queue refuses instead of trimming.
     let raise = command_in(&full, "quorate log retention", " N (or").replace(" LOG ", " l ");

@@ -209,6 +209,22 @@ fn a_follower_prints_the_rows_and_then_each_change() {
 }
 
 #[test]
+fn a_follower_warns_once_that_its_format_hides_deletions() {
+    let cluster = with_table();
+    ok(&cluster, "put t ada 1");
+    ok(&cluster, "put t bob 2");
+    let mut follow = cluster.command(&words("scan t --follow --format value --limit 4"));
+    let mut child = Guard(follow.spawn().expect("quorate runs"));
+    let mut lines = BufReader::new(child.0.stdout.take().expect("a pipe")).lines();
+    assert_eq!(lines.next().expect("a row").expect("text"), "1");
+    ok(&cluster, "delete-key t ada");
+    ok(&cluster, "delete-key t bob");
+    assert_eq!(lines.map(|line| line.expect("text")).collect::<Vec<_>>(), ["2", "", ""]);
+    let said = std::io::read_to_string(child.0.stderr.take().expect("a pipe")).expect("text");
+    assert_eq!(said.matches("prints deletions as empty values").count(), 1, "{said}");
+}
+
+#[test]
 fn every_node_answers_with_the_write_of_a_bookmark() {
     let cluster = Cluster::start();
     ok(&cluster, "log create t --table");
@@ -359,6 +375,7 @@ fn notices_say_that_rows_outlive_their_records() {
     let said = |line| text(&cluster.quorate(&words(line)).stderr);
     assert!(said("log create t --table").contains("keeps every old value"));
     assert!(said("log create u --table --max-age 1s").contains("rows stay"));
+    assert!(!said("log create v --table --max-records 2 --refuse-when-full").contains("trims"));
     assert!(said("log retention t --max-age 1h").contains("rows stay"));
     for line in ["put t ada 1", "put t bob 2", "log trim t --before 1"] {
         ok(&cluster, line);

@@ -36,6 +36,14 @@ const BRIEF_RELEASE: Duration = Duration::from_secs(2);
 pub async fn run(args: &LockArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let mut signals =
         Signals::catch().map_err(|why| Failure::refused(format!("can't catch signals: {why}")))?;
+    // The variable doesn't name the cluster, so the outer lock may be another one.
+    if std::env::var("QUORATE_LOCK_NAME").is_ok_and(|outer| outer == args.name) {
+        output.remark(&format!(
+            "warning: this command already runs under a lock named {:?}. Locks are not reentrant, \
+             so in the same cluster it waits for itself",
+            args.name
+        ));
+    }
     let mut lock = Lock::new(sdk::client(global)?, args);
     let held = tokio::select! {
         biased;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Consistency, LogInfo, table::TableLimits};
+use quorate_client::{Client, Consistency, LogInfo, OnFull, RetentionPolicy, table::TableLimits};
 use quorate_kit::{
     confirm,
     exit::Failure,
@@ -26,6 +26,14 @@ fn default_ttl(log: &LogInfo) -> Option<Duration> {
     log.default_ttl_ms().map(Duration::from_millis)
 }
 
+/// Whether the policy ever trims. Limits that refuse appends don't.
+fn trims(policy: RetentionPolicy) -> bool {
+    let limits = policy.limits;
+    let has_size = limits.max_bytes.is_some() || limits.max_records.is_some();
+    let trims_when_full = has_size && limits.on_full != OnFull::RefuseAppends;
+    trims_when_full || limits.max_age.is_some() || policy.trim_acknowledged
+}
+
 /// What people may not expect of a table's retention, or of its absence.
 pub(super) fn note_retention(log: &LogInfo, output: Output) {
     // A topic's cleanup policy decides about its rows.
@@ -38,7 +46,7 @@ pub(super) fn note_retention(log: &LogInfo, output: Output) {
              `quorate log retention {}`",
             log.name
         ));
-    } else if default_ttl(log).is_none() {
+    } else if default_ttl(log).is_none() && RetentionPolicy::of(log).is_some_and(trims) {
         output.note(&format!(
             "retention trims old records, but rows stay; to let them expire, use --default-ttl \
              with `quorate log table-limits {}`",

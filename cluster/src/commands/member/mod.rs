@@ -270,7 +270,28 @@ async fn lead(args: &LeadArgs, global: &Global, output: Output) -> Result<(), Fa
     for group in &groups {
         group.hand_over(Some(args.id)).await?;
     }
+    let answers = nodes::ask_all(&sdk::client(global)?).await;
+    if let Some(why) = why_leaders_may_move(args.id, &answers) {
+        output.note(why);
+    }
     done(output, args.id, &groups, "now leads")
+}
+
+/// What may take the leaderships away from `node` again, although it stays healthy.
+fn why_leaders_may_move(node: u64, answers: &[nodes::NodeAnswer]) -> Option<&'static str> {
+    let zone = nodes::answered(answers).find(|status| status.node_id == node).map(|own| &own.zone);
+    // Only group 0 has the preferred zones.
+    let groups = nodes::answered(answers).flat_map(|status| &status.groups);
+    let members = groups.filter_map(|group| group.members.as_ref());
+    let preferred: Vec<&String> = members.flat_map(|members| &members.leaders_in).collect();
+    if !preferred.is_empty() && zone.is_some_and(|zone| !preferred.contains(&zone)) {
+        return Some(
+            "the node is outside the preferred zones, so it hands over to any voter there within \
+             seconds; quorate leaders shows the zones",
+        );
+    }
+    let is_balanced = nodes::placement(answers).is_some_and(|map| !map.paused);
+    is_balanced.then_some("balancing may move the leaders again; quorate placement pause stops it")
 }
 
 fn done(output: Output, node: u64, groups: &[Group], what: &str) -> Result<(), Failure> {

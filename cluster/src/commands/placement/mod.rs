@@ -121,8 +121,12 @@ pub(super) async fn move_replica(
         let otherwise = if map.paused { "" } else { ", or balancing has undone it" };
         return Err(Failure::refused(format!("the move was cancelled{otherwise}; {now}"))
         .advise(format!(
-            "check that node {to} is up, is not drained and has disk space; quorate placement pause stops balancing"
+            "it is not repeated automatically. Check that node {to} is up, is not drained and has disk space; \
+             quorate placement pause stops balancing"
         )));
+    }
+    if args.to.is_some() && !map.paused {
+        output.note("balancing may move the replica again; quorate placement pause stops it");
     }
     output.answer(&serde_json::json!({ "group": group, "voters": voters }), || format!("{now}\n"))
 }

@@ -39,14 +39,17 @@ pub(super) fn problem(alarms: &[Alarm]) -> Option<String> {
     (!names.is_empty()).then(|| format!("critical alarms are raised: {names}"))
 }
 
-/// Lines for people. Alarms that differ only in their groups share one.
+/// Whether both alarms are about the same thing. Every node that sees a credential raises its alarm.
+fn share_a_line(first: &Alarm, other: &Alarm) -> bool {
+    let is_same_credential = first.name.starts_with("credential_") && first.text == other.text;
+    first.name == other.name && (first.node_id == other.node_id || is_same_credential)
+}
+
+/// Lines for people. Alarms that differ only in their groups share one, and so do those of one credential.
 pub(super) fn lines(alarms: &[Alarm]) -> Vec<String> {
     let mut merged: Vec<(&Alarm, Vec<u32>)> = Vec::new();
     for alarm in alarms {
-        match merged
-            .iter_mut()
-            .find(|(first, _)| first.name == alarm.name && first.node_id == alarm.node_id)
-        {
+        match merged.iter_mut().find(|(first, _)| share_a_line(first, alarm)) {
             Some((_, more)) => more.extend(alarm.group),
             None => merged.push((alarm, Vec::new())),
         }
@@ -66,4 +69,24 @@ fn line(alarm: &Alarm, more: Vec<u32>) -> String {
     let lacks_node = alarm.name.starts_with("disk_f") && alarm.node_id != 0;
     let node = if lacks_node { format!(" on node {}", alarm.node_id) } else { String::new() };
     format!("{level}{since}{node}: {}{more} {}\n", alarm.text, alarm.action)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_has_one_line_and_a_disk_one_for_each_node() {
+        let alarm = |name: &str, node_id, text: &str| Alarm {
+            name: name.to_owned(),
+            node_id,
+            text: text.to_owned(),
+            ..Alarm::default()
+        };
+        let credentials = [(1, "Ada's."), (2, "Ada's."), (3, "Bob's.")]
+            .map(|(node, text)| alarm("credential_expired", node, text));
+        let shown = lines(&credentials);
+        assert!(shown.len() == 2 && shown[1].contains("Bob's."), "{shown:?}");
+        assert_eq!(lines(&[1, 2].map(|node| alarm("disk_full", node, "Full."))).len(), 2);
+    }
 }

@@ -92,7 +92,7 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
         if args.source.header {
             remark_header(follower.header(), None, output);
         }
-        print_changes(follower, args.limit.unwrap_or(u64::MAX), &mut writer, output).await
+        print_changes(follower, args, &mut writer, output).await
     } else {
         let mut scan = table.scan().prefix(prefix).from_key(from).consistency(consistency);
         if let Some(key) = to {
@@ -155,10 +155,12 @@ async fn print_rows(
 
 async fn print_changes(
     mut follower: Follower,
-    limit: u64,
+    args: &ScanArgs,
     writer: &mut RecordWriter<File>,
     output: Output,
 ) -> Result<(), Failure> {
+    let limit = args.limit.unwrap_or(u64::MAX);
+    let mut is_warning_due = matches!(args.format, Some(Show::Value | Show::Raw));
     while writer.written() < limit {
         // Flushing only before a wait keeps a large table from costing a system call for each row.
         let mut next = pin!(follower.next());
@@ -171,7 +173,16 @@ async fn print_changes(
         };
         match event? {
             FollowEvent::Put(row) => writer.row(row)?,
-            FollowEvent::Deleted { key, offset } => writer.deletion(&key, offset)?,
+            FollowEvent::Deleted { key, offset } => {
+                if std::mem::take(&mut is_warning_due) {
+                    output.remark(&format!(
+                        "warning: the key {} was deleted, but this format prints deletions as empty \
+                         values; --format full and --format json mark them",
+                        quoted(&key)
+                    ));
+                }
+                writer.deletion(&key, offset)?;
+            }
             FollowEvent::Rescan => output.note("scanning again; only the differences are printed"),
             // There is an event every second, even if nothing changes.
             _ if writer.is_abandoned() => return Err(Failure::quiet()),

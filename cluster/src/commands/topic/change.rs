@@ -1,9 +1,12 @@
 //! `quorate topic create`, `grow`, `configure`, `delete` and `recreate`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_client::{
-    Client,
+    Client, Consistency, attributes_of,
     topic::{
         Change, Edit, Operation, Settings, Topic, TopicError,
         settings::{RETENTION_BYTES, RETENTION_MS},
@@ -13,6 +16,7 @@ use quorate_kit::{
     confirm,
     exit::Failure,
     output::{Output, units},
+    shell,
     views::topic::{Description, Summary},
 };
 use serde_json::json;
@@ -21,6 +25,15 @@ use super::{
     render::{self, counted},
     show::{described, existing},
 };
+
+/// The attributes of this log include the settings of all Kafka gateways.
+const BROKERS_LOG: &str = "_kafka/brokers";
+/// Begins the name of such an attribute.
+const BROKER_SETTING: &str = "kafka.default.";
+/// The gateways' settings that are no defaults for a topic.
+const NO_DEFAULTS: [&str; 2] = ["auto.create.topics.enable", "offsets.retention.minutes"];
+/// How long the note about the gateways' defaults may delay a creation.
+const DEFAULTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn create(
     client: &Client,
@@ -70,6 +83,9 @@ pub(super) async fn create(
     }
     note_unused_retention(&asked.settings, output);
     note_real_values(&asked.settings, output);
+    if created {
+        note_gateway_defaults(client, output).await;
+    }
     let summary = found.as_ref().map(Description::summary);
     let document = json!({ "created": created, "topic": summary });
     output.answer(&document, || with_spread(&outcome, summary.as_ref()))
@@ -121,10 +137,11 @@ pub(super) async fn configure(
             .map_err(|error| unfinished(error, "repeat the command"))?;
     }
     if topic.applying {
-        output.note(
-            "the last change has not reached every partition; repeat it when quorate topic describe \
-             shows all of them",
-        );
+        output.note(&format!(
+            "the last change has not reached every partition; repeat it when `quorate topic describe \
+             {}` shows all of them",
+            shell::operand(name)
+        ));
     }
     let settings = topic.settings_in_effect();
     note_unused_retention(&settings, output);
@@ -180,10 +197,11 @@ pub(super) async fn recreate(
     // The other partitions need the definition in partition 0.
     if named.is_none_or(|named| named.contains(&0)) && topics.lookup(name).await?.is_none() {
         topics.recreate(name, 0).await?;
-        output.note(
+        output.note(&format!(
             "partition 0 had the topic's definition; check the number of partitions and the settings \
-             with quorate topic describe",
-        );
+             with `quorate topic describe {}`",
+            shell::operand(name)
+        ));
         done.push(0);
     }
     let topic = existing(client, name).await?;
@@ -226,6 +244,28 @@ fn note_unused_retention(settings: &Settings, output: Output) {
     {
         output
             .note("retention.ms and retention.bytes apply only if cleanup.policy includes delete");
+    }
+}
+
+/// Says that the topic lacks the defaults that it would have got through a Kafka gateway.
+async fn note_gateway_defaults(client: &Client, output: Output) {
+    // A listing leaves out what the caller may not see, so the nodes count no refusal.
+    let client = client.with_timeout(DEFAULTS_TIMEOUT);
+    let any = Consistency::eventual();
+    // The topic exists, so an outage costs only this note.
+    let Ok(page) = client.list_available_logs(BROKERS_LOG, 1, None, &any).await else { return };
+    let Some(log) = page.logs.iter().find(|log| log.name == BROKERS_LOG) else { return };
+    let (attributes, _) = attributes_of(log);
+    let defaults = attributes.iter().filter_map(|(name, value)| {
+        let name = name.strip_prefix(BROKER_SETTING).filter(|name| !NO_DEFAULTS.contains(name))?;
+        Some(format!("{name}={value}"))
+    });
+    let defaults = defaults.collect::<Vec<_>>().join(", ");
+    if !defaults.is_empty() {
+        output.note(&format!(
+            "the Kafka gateways' defaults ({defaults}) apply only to topics that are created through \
+             a gateway; this one has only the settings that you gave"
+        ));
     }
 }
 

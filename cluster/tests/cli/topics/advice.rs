@@ -7,6 +7,7 @@ use serde_json::json;
 use super::{column, with_topic, words};
 use crate::{
     access::with_token,
+    advice::quoted_command,
     cluster::{Cluster, text},
     gateway::client::Gateway,
 };
@@ -55,6 +56,14 @@ fn no_log_takes_the_name_of_a_lost_partition() {
         assert!(cluster.fails(&words(line), 1).contains("t --partition 2"), "{line}");
     }
     cluster.ok(&words("topic recreate t --partition 2"));
+}
+
+#[test]
+fn the_advice_after_recreating_the_first_partition_names_the_topic() {
+    let cluster = with_topic();
+    cluster.ok(&words("log delete t --yes"));
+    let said = text(&cluster.quorate(&words("topic recreate t --partition 0")).stderr);
+    cluster.paste_ok(quoted_command(&said));
 }
 
 #[test]

@@ -144,6 +144,9 @@ fn changing_the_defaults_needs_a_permission() {
     assert_eq!(operator.alter_brokers(&edits), Ok(()));
     assert_eq!(application.count("t", true), Ok(2));
     assert_eq!(application.settings("t"), "retention.bytes=80000");
+    let created = cluster.quorate(&["topic", "create", "plain"]);
+    let note = String::from_utf8_lossy(&created.stderr);
+    assert!(note.contains("defaults (log.retention.bytes=80000, num.partitions=2)"), "{note}");
     assert_eq!(user("narrow", "read,create:u").count("u", true), Err(UnknownTopicOrPartition));
     cluster.wait("the reason", |_| gateway.process.output().unwrap().contains("create on u/#"));
 }
