@@ -1,4 +1,4 @@
-//! What a write level and a read level promise together (docs/reference/edge-cases.md has the table).
+//! What a write level and a read level promise together (docs/reference/levels.md has the table).
 
 use std::time::{Duration, Instant};
 
