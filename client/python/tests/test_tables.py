@@ -45,6 +45,14 @@ def test_rows_come_back_at_every_level(table: Table) -> None:
     assert shown(table.get_many([b"\xff\x00", "gone", ""]).rows) == [(b"\xff\x00", b"3", 3), (b"", b"", 2)]
 
 
+def test_a_row_equals_one_with_only_the_fields_of_earlier_releases(table: Table) -> None:
+    done = table.write([Record("1", key="a", record_timestamp_ms=7, ttl=3600)])
+    row = table.get("a").row
+    assert row is not None
+    assert (row.record_timestamp_ms, row.ttl) == (7, 3600)
+    assert row == Row(b"a", b"1", 0, done.timestamp_ms, [], deleted=False)
+
+
 def test_a_mismatch_names_the_key_and_its_offset(table: Table) -> None:
     table.put("k", "1", if_absent=True)
     table.put("k", "2", if_offset=0)

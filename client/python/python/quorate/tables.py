@@ -45,11 +45,12 @@ class Row:
     headers: list[tuple[str, bytes]] = field(repr=False)
     deleted: bool = field(repr=False)
     """Only a scan by offset returns deleted rows."""
-    record_timestamp_ms: int | None = field(default=None, repr=False)
+    # Equality ignores these fields, so that a row equals one that a program builds from the six above.
+    record_timestamp_ms: int | None = field(default=None, repr=False, compare=False)
     """The writer's time for the record, as Kafka's clients set it."""
-    null_headers: list[int] = field(default_factory=list, repr=False)
+    null_headers: list[int] = field(default_factory=list, repr=False, compare=False)
     """The indexes of the headers whose value is null rather than empty."""
-    ttl: float | None = field(default=None, repr=False)
+    ttl: float | None = field(default=None, repr=False, compare=False)
     """The row expires so many seconds after `timestamp_ms`. `None`: the table's default applies."""
 
 
