@@ -129,17 +129,26 @@ function encode(record: unknown): string | object {
   if (deleted && value !== undefined && value !== "") {
     throw invalid("a record that deletes its key can't have a value");
   }
-  if (recordTimestampMs !== undefined && !Number.isSafeInteger(recordTimestampMs)) {
-    throw invalid("recordTimestampMs must be a whole number of milliseconds since 1970");
-  }
   return {
     ...(deleted ? { deleted } : encodeValue(value)),
     ...(key === undefined ? {} : field("key", key)),
     ...(headers === undefined ? {} : { headers: headerList(headers).map(encodeHeader) }),
     ...(wasRead && key !== undefined ? {} : encodeNull(value, record["nullValue"])),
-    ...(recordTimestampMs === undefined ? {} : { record_timestamp_ms: recordTimestampMs }),
+    ...(recordTimestampMs === undefined ? {} : { record_timestamp_ms: encodeTimestamp(recordTimestampMs, wasRead) }),
     ...(ttlMs === undefined ? {} : { ttl_ms: encodeTtl(ttlMs) }),
   };
+}
+
+/** The largest JavaScript number that fits into a signed integer of 64 bits. */
+const MAX_TIMESTAMP_MS = 2 ** 63 - 1024;
+
+/** Kafka's clients can write any 64 bits. Such a timestamp was rounded when it was read, and must not block the record. */
+function encodeTimestamp(ms: unknown, wasRead: boolean): number {
+  const isValid = wasRead ? Number.isInteger(ms) : Number.isSafeInteger(ms);
+  if (typeof ms !== "number" || !isValid) {
+    throw invalid("recordTimestampMs must be a whole number of milliseconds since 1970");
+  }
+  return Math.min(Math.max(ms, -MAX_TIMESTAMP_MS), MAX_TIMESTAMP_MS);
 }
 
 /** A program may have given a value to a record that it has read. Then that value counts. */

@@ -97,6 +97,25 @@ it("appends JSON values, header maps, keys from a field, and records that were r
   assert.deepEqual(records.map(({ key, value, headers }) => [key, value, headers]), [...expected, ...expected]);
 });
 
+it("appends a record that was read, even if its timestamp is too large for a safe integer", async () => {
+  // Nanoseconds by mistake, and the limits of 64 bits.
+  const stored = ["1700000000123000000", "9223372036854775807", "-9223372036854775808"];
+  const page = stored.map((time, offset) => `{"offset":${offset},"timestamp_ms":1,"value":"v","record_timestamp_ms":${time}}`);
+  let sent = "";
+  const gateway: typeof fetch = async (url, request) => {
+    if (request?.method !== "POST") {
+      return new Response(`[${page.join()}]`);
+    }
+    sent = await new Request(url, request).text();
+    return Response.json({ first_offset: 3, next_offset: 6, timestamp_ms: 2, deduplicated: false });
+  };
+  const quorate = new Quorate("http://fake", { fetch: gateway });
+  await quorate.append("l", (await quorate.read("l")).records);
+  const times = Array.from(sent.matchAll(/"record_timestamp_ms":([^,}]+)/g), (match) => match[1]);
+  assert.deepEqual(times, ["1700000000123000000", "9223372036854775000", "-9223372036854775000"]);
+  await rejects(quorate.append("l", { value: "v", recordTimestampMs: 2 ** 53 }), "INVALID");
+});
+
 it("tells the gateway that it is not a web page", async () => {
   let header: string | null = null;
   const watched: typeof fetch = (_, request) => {
