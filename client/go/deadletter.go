@@ -19,9 +19,9 @@ const (
 
 // DeadLetter describes a record that was moved to the dead-letter log.
 //
-// The copy keeps the record's key, value, headers and deletion flag. It also gets the text headers dead-letter-log,
-// dead-letter-offset, dead-letter-cursor, dead-letter-attempts and dead-letter-error. If that exceeds a limit of
-// records, the last one is left out, or all five.
+// The copy keeps the record's key, value, headers, timestamp, null values and deletion flag. It also gets the text
+// headers dead-letter-log, dead-letter-offset, dead-letter-cursor, dead-letter-attempts and dead-letter-error. If that
+// exceeds a limit of records, the last one is left out, or all five.
 type DeadLetter struct {
 	// Offset is the record's offset in its original log.
 	Offset uint64
