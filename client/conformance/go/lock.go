@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -15,7 +17,7 @@ func withLock(ctx context.Context, client *quorate.Client, name string, step fun
 	var claimed quorate.Claimed
 	for err == nil && claimed.Claim == 0 {
 		time.Sleep(min(claimed.RetryAfter, 250*time.Millisecond))
-		claimed, err = client.Claim(ctx, log, "lock", quorate.ClaimOptions{Create: true})
+		claimed, err = tryClaim(ctx, client, log)
 	}
 	if err != nil {
 		return err
@@ -23,13 +25,32 @@ func withLock(ctx context.Context, client *quorate.Client, name string, step fun
 	fenced, err := client.Fence(ctx, log, quorate.FenceOptions{MinEpoch: uint64(time.Now().UnixMilli()) + claimed.Claim})
 	held := quorate.Acknowledgement{
 		Log: log, Cursor: "lock", Claim: claimed.Claim, Incarnation: claimed.Incarnation,
-		Lease: 30 * time.Second, State: fmt.Append(nil, fenced.WriterEpoch),
+		Lease: 30 * time.Second, State: fmt.Appendf(nil, `{"token":%d,"lease_ms":30000}`, fenced.WriterEpoch),
 	}
 	for more := true; err == nil && !held.Release; {
-		held.Release = !more
+		if !more {
+			held.Release = true
+			held.State = []byte{}
+		}
 		if _, err = client.Acknowledge(ctx, held); err == nil && more {
 			more, err = step(fenced.WriterEpoch)
 		}
 	}
 	return err
+}
+
+func tryClaim(ctx context.Context, client *quorate.Client, log string) (quorate.Claimed, error) {
+	cursor, err := client.DescribeCursor(ctx, log, "lock", quorate.Consistency{Level: quorate.Linearizable})
+	var dropped struct {
+		LeaseMs int64 `json:"lease_ms"`
+	}
+	if err == nil && len(cursor.Claims) == 0 && json.Unmarshal(cursor.State, &dropped) == nil {
+		// The holder has lost its claim, and may still be working. Claim the lock for one of its leases.
+		lease := time.Duration(dropped.LeaseMs) * time.Millisecond
+		_, err = client.Claim(ctx, log, "lock", quorate.ClaimOptions{Lease: lease})
+	}
+	if err != nil && !errors.Is(err, quorate.ErrCursorNotFound) {
+		return quorate.Claimed{}, err
+	}
+	return client.Claim(ctx, log, "lock", quorate.ClaimOptions{Create: true})
 }

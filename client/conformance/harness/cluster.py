@@ -23,6 +23,8 @@ from launcher import Launched, Launcher
 _NODES = (1, 2, 3)
 # The limit for things that must happen. It only keeps a broken run from hanging.
 _TIMEOUT = 120.0
+# The exit code of `quorate lock` if the lock is not free.
+_LOCK_TAKEN = 75
 
 
 class Cluster:
@@ -133,6 +135,37 @@ class Cluster:
         assert holder.stdout is not None
         assert holder.stdout.readline(), "quorate lock has failed"
         threading.Thread(target=holder.communicate).start()
+
+    def evict_command(self, log: str, lease: str) -> None:
+        """Lets a command take the lock of this name and never release it, and then evicts it."""
+
+        def abandon() -> bool:
+            # The command ends with its input, so it can't outlive the harness.
+            words = self._lock_command(log, "--lease", lease, "--", "sh", "-c", "echo held; exec cat")
+            with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+                assert holder.stdout is not None
+                holder.stdout.readline()
+                holder.kill()
+            # On a busy machine, the holder may have lost so short a lease, and released the lock.
+            shown = self._run("cursor", "show", f"_locks/{log}", "lock", "--output", "json")
+            return shown.returncode == 0 and bool(json.loads(shown.stdout)["state_hex"])
+
+        _until(abandon, "no command gets the lock")
+        self.evict_holder(log)
+
+    def evict_holder(self, log: str) -> None:
+        """Drops the claim on the lock of this name and keeps its state, as a restore or a failover does."""
+        self.quorate("cursor", "move", f"_locks/{log}", "lock", "--to", "oldest")
+
+    def require_taken_lock(self, log: str) -> None:
+        """Fails if a command gets the lock of this name at once."""
+        words = self._lock_command(log, "--wait", "0", "--", "true")
+        ran = subprocess.run(words, capture_output=True, text=True, check=False)
+        assert ran.returncode == _LOCK_TAKEN, f"quorate lock has exited with {ran.returncode}: {ran.stderr}"
+
+    def _lock_command(self, log: str, *arguments: str) -> list[str]:
+        nodes = ",".join(self._launcher.endpoints)
+        return self._command("lock", log, "--endpoints", nodes, "--timeout", "60s", *arguments)
 
     def _try(self, *arguments: str) -> bool:
         return self._run(*arguments).returncode == 0

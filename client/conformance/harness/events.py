@@ -16,7 +16,8 @@ from .scenario import Json
 # Records as Kafka's clients can write them.
 _HEADERS = [{"name": "empty", "value": ""}, {"name": "null", "null_value": True}]
 _NULL_HEADER: list[Json] = [{"key": "k", "value": "v", "record_timestamp_ms": 1700000000123, "headers": _HEADERS}]
-_NULL_AND_EMPTY: list[Json] = [{"null_value": True, "record_timestamp_ms": 0}, {"value": ""}]
+_NULL_VALUE: list[Json] = [{"null_value": True, "record_timestamp_ms": 0}]
+_EMPTY_VALUE: list[Json] = [{"value": ""}]
 
 
 class Events:
@@ -42,8 +43,12 @@ class Events:
             "kill the client": _before(self._kill_clients),
             "append another record": _before(self._append_another),
             "append a null header": _before(lambda: self._append_json(_NULL_HEADER)),
-            "append a null and an empty value": _before(lambda: self._append_json(_NULL_AND_EMPTY)),
+            "append a null value": _before(lambda: self._append_json(_NULL_VALUE)),
+            "append an empty value": _before(lambda: self._append_json(_EMPTY_VALUE)),
             "run a command under the lock": _before(lambda: cluster.hold_lock(log)),
+            "evict a command with a lease of 3 s": _before(lambda: cluster.evict_command(log, lease="3s")),
+            "evict the holder": _before(lambda: cluster.evict_holder(log)),
+            "find the lock taken": _before(lambda: cluster.require_taken_lock(log)),
             "fence the log": _before(self._fence),
             "recreate the log": _before(self._recreate),
             "delete partition 2": _before(self._delete_partition),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import count
@@ -67,9 +68,13 @@ class _Game:
                 self._cluster.remember(self._command(call)["log"])
         self._faults.delay = step.delay_ms / 1000
         sent = [self._plan(call) for call in step.calls]
+        began = time.monotonic()
         with ThreadPoolExecutor() as pool:
             answers = list(pool.map(Runner.ask, self._runners, map(self._command, step.calls)))
+        took_ms = (time.monotonic() - began) * 1000
         problems = [f"nothing has happened to {text!r}" for text in self._end_faults()]
+        if took_ms < step.at_least_ms:
+            problems.append(f"it has taken {took_ms:.0f} ms instead of at least {step.at_least_ms} ms")
         self._cluster.resume()
         for call, answer, plans in zip(step.calls, answers, sent, strict=True):
             if "epoch" in answer:

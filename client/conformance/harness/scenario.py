@@ -51,6 +51,8 @@ class Step:
     calls: list[Call]
     happens: str | None = None
     delay_ms: int = 0
+    at_least_ms: int = 0
+    """How long the calls must take."""
 
 
 @dataclass(frozen=True)
@@ -71,12 +73,13 @@ def load(path: Path) -> Scenario:
 def _step(step: Json) -> Step:
     if "happens" in step:
         return Step([], step["happens"])
-    calls = step.get("together", [step])
-    return Step([_call(dict(call)) for call in calls], delay_ms=step.get("delay_ms", 0))
+    calls = [_call(dict(call)) for call in step.get("together", [step])]
+    return Step(calls, delay_ms=step.get("delay_ms", 0), at_least_ms=step.get("at_least_ms", 0))
 
 
 def _call(step: Json) -> Call:
     step.pop("delay_ms", None)
+    step.pop("at_least_ms", None)
     faults, always, error = step.pop("faults", {}), step.pop("always", {}), step.pop("error", None)
     answer = step.pop("answer", {})
     assert step.get("do") in COMMANDS, f"no command: {step}"

@@ -1,6 +1,7 @@
 """The example in docs/locks.md."""
 
 import asyncio
+import json
 import time
 from collections.abc import Awaitable, Callable
 
@@ -12,13 +13,21 @@ async def with_lock(client: quorate.Client, name: str, step: Callable[[int], Awa
     log = f"_locks/{name}"
     await client.create_log(log, if_absent=True)
     while True:
+        await replace_dropped_claim(client, log)
         claimed = await client.claim(log, "lock", create="ordered")
         if claimed.claim is not None:
             break
         await asyncio.sleep(0.25)
     token = (await client.fence(log, min_epoch=int(time.time() * 1000) + claimed.claim)).writer_epoch
-    held = claimed.acknowledgement(lease=30, state=str(token))
+    held = claimed.acknowledgement(lease=30, state=json.dumps({"token": token, "lease_ms": 30_000}))
     await client.acknowledge(held)
     while await step(token):
         await client.acknowledge(held)
-    await client.acknowledge(claimed.acknowledgement(release=True))
+    await client.acknowledge(claimed.acknowledgement(release=True, state=""))
+
+
+async def replace_dropped_claim(client: quorate.Client, log: str) -> None:
+    """Claims the lock for one lease of a holder that has lost its claim, and may still be working."""
+    for cursor in await client.cursors(log):
+        if cursor.name == "lock" and cursor.state and not cursor.claims:
+            await client.claim(log, "lock", lease=json.loads(cursor.state)["lease_ms"] / 1000)
