@@ -15,6 +15,9 @@ use crate::raft::types::{
     alias::{Entry, RaftLogId},
 };
 
+/// A received payload of at least this size is kept in the buffer in which it arrived.
+const KEPT_IN_PLACE_BYTES: usize = 256 << 10;
+
 /// A request as a frame of a session. The lane sets `seq`. A heartbeat needs no identity: the
 /// control frame around it has one.
 #[must_use]
@@ -129,13 +132,23 @@ fn entry(frame: pb::Entry) -> Result<Entry, WireError> {
     let payload = match frame.kind() {
         EntryKind::Blank if frame.payload.is_empty() => EntryPayload::Blank,
         EntryKind::Blank => return inconsistent(format!("blank entry {log_id} has a payload")),
-        EntryKind::Normal => EntryPayload::Normal(EntryData(frame.payload)),
+        EntryKind::Normal => EntryPayload::Normal(EntryData(detach(frame.payload))),
         EntryKind::Membership => EntryPayload::Membership(membership::decode(&frame.payload)?),
         EntryKind::Unspecified => {
             return inconsistent(format!("entry {log_id} is of unknown kind {}", frame.kind));
         }
     };
     Ok(Entry { log_id, payload })
+}
+
+/// A received payload is a slice of the lane's buffer, which also has the frames of other groups.
+/// The caches count only the payload. Without a copy, the small entries of a quiet group would
+/// therefore keep the traffic of the busy groups in memory, far beyond the caches' limits.
+fn detach(payload: Bytes) -> Bytes {
+    if payload.len() >= KEPT_IN_PLACE_BYTES {
+        return payload;
+    }
+    Bytes::copy_from_slice(&payload)
 }
 
 /// A follower's result as a reply frame.

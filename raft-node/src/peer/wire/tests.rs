@@ -1,4 +1,4 @@
-//! Messages arrive unchanged, payloads are not copied, and no bytes from a peer cause a panic.
+//! Messages arrive unchanged, large payloads are not copied, and no bytes from a peer cause a panic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -187,8 +187,8 @@ fn decode_everything(bytes: &Bytes) {
 }
 
 #[test]
-fn payloads_are_moved_not_copied() {
-    let payload = Bytes::from(vec![7u8; 100_000]);
+fn large_payloads_are_moved_not_copied() {
+    let payload = Bytes::from(vec![7u8; 300_000]);
     let entries =
         vec![Entry { log_id: id(1, 0), payload: EntryPayload::Normal(EntryData(payload.clone())) }];
     let request =
@@ -201,6 +201,20 @@ fn payloads_are_moved_not_copied() {
     let back = append_request(pb::AppendFrame::decode(message).unwrap()).unwrap();
     let EntryPayload::Normal(data) = &back.entries[0].payload else { panic!("{back:?}") };
     assert!(range.contains(&data.0.as_ptr()));
+}
+
+#[test]
+fn a_small_payload_does_not_keep_the_receive_buffer_alive() {
+    let entries = vec![entry_of(id(1, 0), Some(vec![7; 200]))];
+    let request =
+        AppendRequest { vote: a_vote(1, 1, true), prev_log_id: None, entries, leader_commit: None };
+    let buffer = Bytes::from(frame_of(request).encode_to_vec());
+    let frame = pb::AppendFrame::decode(buffer.clone()).unwrap();
+    assert!(!buffer.is_unique(), "a decoded frame shares its buffer");
+    let received = append_request(frame).unwrap();
+    assert!(buffer.is_unique());
+    let EntryPayload::Normal(data) = &received.entries[0].payload else { panic!("{received:?}") };
+    assert_eq!(data.0, vec![7u8; 200]);
 }
 
 #[test]
