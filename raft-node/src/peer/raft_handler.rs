@@ -17,6 +17,7 @@ use openraft::{
 };
 
 use quorate_state_machine::planted;
+use tokio::sync::oneshot;
 
 use super::{
     handler::{HandlerError, PeerHandler, ReadIndex, ReadRefusal, SnapshotVerdict},
@@ -72,19 +73,25 @@ where
         let early = request.entries.is_empty() && durable();
         let answer = self.append_entries(request);
         let answer = if early {
-            // The core processes this after the request.
-            let taken = self.with_raft_state(move |state| {
+            let (verdict_sender, verdict) = oneshot::channel();
+            // The core processes this after the request. `with_raft_state` would log an error
+            // whenever the answer comes first.
+            let asked = self.external_request(move |state| {
                 let matches = |prev: &RaftLogId| {
                     let committed = state.local_committed();
                     committed.is_some_and(|id| prev.index() <= id.index())
                         || state.log_ids.get(prev.index()) == Some(*prev)
                 };
-                *state.vote_ref() == vote && prev.as_ref().is_none_or(matches)
+                let is_taken = *state.vote_ref() == vote && prev.as_ref().is_none_or(matches);
+                // Nobody waits for it if the answer came first.
+                let _ = verdict_sender.send(is_taken);
             });
+            // If the core has stopped, the answer reports that.
+            let taken = async { asked.await.is_ok() && verdict.await == Ok(true) };
             match select(pin!(answer), pin!(taken)).await {
                 Either::Left((answer, _)) => answer?,
-                Either::Right((Ok(true), _)) => return Ok(Ok(last)),
-                Either::Right((_, answer)) => answer.await?,
+                Either::Right((true, _)) => return Ok(Ok(last)),
+                Either::Right((false, answer)) => answer.await?,
             }
         } else {
             answer.await?
