@@ -11,7 +11,7 @@ source "$ROOT/ci/rust-tests.sh"
 SHORT=(format scripts workflows licences python-lints alerts lints build rust go python typescript conformance kafka
   manual faults simulation)
 LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
-  basic-faults installed archive sites recovery swarm
+  basic-faults installed archive sites recovery swarm soak
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades kubernetes dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
@@ -287,6 +287,12 @@ stage_recovery() {
 stage_swarm() {
   build_tests
   fault_suite swarm --time-limit 3600 --parallel "$(nproc)"
+}
+
+# The load alone takes two hours. It needs no faults, so no exit code is excused.
+stage_soak() {
+  build_tests
+  QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 9000 jepsen/run.sh test --plan jepsen/scenarios/soak.json --name soak
 }
 
 stage_long_installed() {

@@ -60,6 +60,8 @@ struct State {
     /// When an append was last refused.
     refused: Option<Instant>,
     remarks: Vec<Remark>,
+    /// By activity, since they were last taken.
+    latencies: BTreeMap<String, Vec<Duration>>,
     events: Vec<Event>,
     file: BufWriter<File>,
 }
@@ -80,6 +82,7 @@ impl Recorder {
             acknowledged: Vec::new(),
             refused: None,
             remarks: Vec::new(),
+            latencies: BTreeMap::new(),
             events: Vec::new(),
             file: BufWriter::new(file),
         };
@@ -215,6 +218,17 @@ impl Recorder {
         self.state().remarks.push(Remark::Summary(what));
     }
 
+    /// Notes how long a successful call has taken.
+    pub fn timed(&self, activity: String, latency: Duration) {
+        self.state().latencies.entry(activity).or_default().push(latency);
+    }
+
+    /// The latencies since the last call, by activity. Each activity has at least one.
+    #[must_use]
+    pub fn take_latencies(&self) -> BTreeMap<String, Vec<Duration>> {
+        std::mem::take(&mut self.state().latencies)
+    }
+
     /// The remarks so far.
     #[must_use]
     pub fn remarks(&self) -> Vec<Remark> {
@@ -265,6 +279,8 @@ impl State {
                 (Some(_), Answer::Refused { .. }) => self.refused = Some(Instant::now()),
                 _ => {}
             },
+            // These are judged at once, and would take most of the memory of a long run.
+            Event::Application { .. } => return,
             _ => {}
         }
         self.events.push(event);

@@ -12,6 +12,7 @@ pub mod placement;
 mod progress;
 mod readable;
 pub mod sites;
+mod usage;
 pub mod watch;
 
 use anyhow::{Result, ensure};

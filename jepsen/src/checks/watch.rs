@@ -15,6 +15,7 @@ use super::{
     alarms::Silence,
     progress::{Progress, stuck_groups},
     readable::Readable,
+    usage,
 };
 use crate::{
     verdict::timeline::{Mark, NodeSample, Timeline},
@@ -37,6 +38,9 @@ impl Watch {
         let views = watch::Sender::new(None);
         tasks.spawn(sample(world.clone(), timeline.clone(), views.subscribe()));
         tasks.spawn(check(world.clone(), views));
+        if world.topology.soak.is_some() {
+            tasks.spawn(usage::sample(world.clone(), timeline.clone()));
+        }
         Self(tasks)
     }
 

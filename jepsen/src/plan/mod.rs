@@ -118,6 +118,14 @@ impl Plan {
                 );
             }
         }
+        if topology.soak.is_some() {
+            if self.clients.workload != [Workload::Application] || self.clients.sdk.is_some() {
+                reasons.insert("a soak needs the workload application, and no other".to_owned());
+            }
+            if !self.schedule.turns().is_empty() {
+                reasons.insert("a soak takes no faults and no operations".to_owned());
+            }
+        }
         reasons.extend(archive::conflicts(self));
         let needs = self.needs();
         if needs.contains(&Need::Power) && needs.contains(&Need::SmallDisks) {
@@ -195,5 +203,14 @@ mod tests {
             let refusal = Plan::parse(&text.replacen(right, wrong, 1)).unwrap_err();
             assert_eq!(refusal.to_string(), format!("the key {wrong:?} is unknown"));
         }
+    }
+
+    #[test]
+    fn a_soak_has_only_the_application_and_no_faults() {
+        let soak = Plan::parse(include_str!("../../scenarios/soak.json")).unwrap();
+        soak.check().unwrap();
+        let mut faulty = Plan::parse(include_str!("../../scenarios/ci.json")).unwrap();
+        faulty.topology.soak = soak.topology.soak;
+        assert_eq!(faulty.check().unwrap_err().0.len(), 2);
     }
 }

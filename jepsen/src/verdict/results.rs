@@ -8,6 +8,7 @@ use std::{
 
 use super::{
     coverage,
+    level::Levels,
     sides::{self, Sides},
     timeline::{self, Mark},
 };
@@ -79,6 +80,10 @@ impl Results {
                 _ => {}
             }
         }
+        let levels = Levels::of(marks);
+        failures.extend(levels.findings.iter().map(ToString::to_string));
+        gaps.extend(levels.gaps);
+        summaries.extend(levels.table);
         Self { report, failures, coverage, gaps, summaries }
     }
 

@@ -40,6 +40,8 @@ pub enum Mark {
         /// One for each node that answered.
         nodes: Vec<NodeSample>,
     },
+    /// What the processes of a soak use, and how long its clients wait.
+    Usage { at: Moment, readings: Vec<Reading> },
     Load {
         /// When it began.
         from: Moment,
@@ -98,6 +100,38 @@ pub struct NodeSample {
     pub applied: u64,
     /// The age of its data that it can prove, in milliseconds.
     pub age_ms: Option<u64>,
+}
+
+/// What a soak samples.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Measure {
+    /// Resident bytes, without mapped files.
+    Memory,
+    /// Open file descriptors, which include sockets.
+    Files,
+    /// Allocated bytes.
+    Disk,
+    /// The median since the last sample, in microseconds.
+    Latency,
+    /// The load average of the runner's machine, in hundredths.
+    Load,
+}
+
+/// One value of a series.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reading {
+    /// A process, an archive, or an activity of clients.
+    pub of: String,
+    pub measure: Measure,
+    pub value: u64,
+}
+
+impl Reading {
+    #[must_use]
+    pub fn new(of: &str, measure: Measure, value: u64) -> Self {
+        Self { of: of.to_owned(), measure, value }
+    }
 }
 
 /// The timeline of a run that goes on.

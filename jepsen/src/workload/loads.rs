@@ -17,6 +17,7 @@ use super::{
     groups::GroupsLoad,
     keys::KeysLoad,
     kinds::{Clients, Workload},
+    retention,
     sites::{self, SitesLoad},
     transactions::TransactionsLoad,
 };
@@ -25,6 +26,10 @@ use crate::{sdk::Runner, wait::progress, world::World};
 /// The size of records if logs must be purged within seconds. Logs are purged in whole files, which
 /// have at least 16 MiB.
 const BYTES_TO_PURGE: usize = 8 * 1024;
+
+/// The size of plain records in a soak. At its low rate, they fill a segment of the Raft log in a few
+/// minutes, so that each window of the verdict sees a purge.
+const BYTES_TO_SOAK: usize = 4 * 1024;
 
 /// The most operations a second if logs must be purged, which is about 6 MB/s. A leader keeps its log
 /// for a node that installs a snapshot, up to eight times the retention. A node that takes longer
@@ -103,6 +108,9 @@ impl Loads {
             if hazards.purges {
                 mix.record_bytes = BYTES_TO_PURGE;
             }
+            if world.topology.soak.is_some() {
+                mix.record_bytes = BYTES_TO_SOAK;
+            }
             if hazards.no_large_batches {
                 mix.large_one_in = 0;
             }
@@ -134,6 +142,9 @@ impl Loads {
         if clients.workload.contains(&Workload::Sites) {
             logs.extend(sites::LOGS.map(String::from));
             sites = Some(SitesLoad::start(world, rate).await?);
+        }
+        if let Some(max_age) = world.topology.retention() {
+            retention::begin(world, max_age).await?;
         }
         Ok(Self {
             groups,
@@ -263,6 +274,12 @@ impl Loads {
 
     /// Stops the clients, and lets workers do what is left. A second call does nothing.
     pub async fn stop(&self, world: &World) -> Result<()> {
+        if let Some(max_age) = world.topology.retention() {
+            retention::end(world).await?;
+            if let Some(application) = &self.application {
+                application.lock().await.note_expiry(max_age);
+            }
+        }
         if let Some(direct) = self.direct.lock().await.take() {
             direct.stop().await?;
             if let Some(groups) = &self.groups {

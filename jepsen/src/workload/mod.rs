@@ -29,6 +29,7 @@ pub mod loads;
 mod mix;
 mod readers;
 mod recreated;
+mod retention;
 pub mod sites;
 mod table;
 mod through_sdk;

@@ -1,5 +1,7 @@
 //! Which sites and services a run has.
 
+use std::time::Duration;
+
 use clap::{Args, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +42,13 @@ impl Service {
     }
 }
 
+/// Makes a run a soak: all data expires, and what the processes use has to be level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Soak {
+    /// How long the logs and the archives keep records.
+    pub retention_s: u64,
+}
+
 /// The sites and services of a run. Fields without a flag are set by presets and in stored plans.
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default)]
@@ -72,6 +81,9 @@ pub struct Topology {
     /// How the archiver works, if it runs.
     #[arg(skip)]
     pub archiving: Archiving,
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub soak: Option<Soak>,
     /// A setting for all nodes.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
@@ -95,6 +107,7 @@ impl Default for Topology {
             services: Vec::new(),
             kafka_transactions: false,
             archiving: Archiving::default(),
+            soak: None,
             set: Vec::new(),
             small_disks: false,
             spares: 0,
@@ -113,6 +126,12 @@ impl Topology {
     #[must_use]
     pub fn running_services(&self) -> Vec<Service> {
         Service::value_variants().iter().copied().filter(|service| self.has(*service)).collect()
+    }
+
+    /// How long the logs and the archives keep records, if the run is a soak.
+    #[must_use]
+    pub fn retention(&self) -> Option<Duration> {
+        self.soak.map(|soak| Duration::from_secs(soak.retention_s))
     }
 
     /// The number of groups that the first site begins with.

@@ -1,6 +1,9 @@
 //! The loops of the application's writers, readers, consumers and workers.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use quorate_client::{AppendOptions, AppendPart, Batch, Client};
@@ -23,6 +26,9 @@ const PAUSE: Duration = Duration::from_millis(300);
 /// has to survive compaction and all operations.
 const ACTIVE_KEYS: u64 = 8;
 
+/// A soak reuses so many keys, so that the table and the compacted topic don't grow.
+const SOAK_KEYS: u64 = 32;
+
 /// One in so many jobs always fails.
 const POISON_ONE_IN: Id = 5;
 
@@ -35,19 +41,22 @@ pub(super) async fn write(
     stream: Stream,
     mut seed: Seed,
 ) {
+    let keys = if connection.is_soak { SOAK_KEYS } else { u64::MAX };
     loop {
         let oldest_key = Duration::from_nanos(journal.recorder.moment().0).as_secs();
         let count = if stream == Stream::Jobs { 1 } else { 1 + seed.below(4) as usize };
         let ids = journal.recorder.fresh_records(count);
         let mut changes = Vec::new();
         for id in &ids {
-            let key = format!("key-{}", oldest_key + seed.below(ACTIVE_KEYS));
+            let key = format!("key-{}", (oldest_key + seed.below(ACTIVE_KEYS)) % keys);
             let deletes = Stream::KEYED.contains(&stream) && seed.one_in(4);
             let change = Change { key, value: (!deletes).then(|| id.0.to_string()) };
             journal.add(&Seen::Sent { stream, id: id.0, change: change.clone() });
             changes.push(change);
         }
+        let began = Instant::now();
         let written = connection.write(stream, &changes).await.map(|places| {
+            journal.recorder.timed(format!("writing {}", stream.name()), began.elapsed());
             for (id, place) in ids.iter().zip(places) {
                 journal.add(&Seen::Acknowledged { id: id.0, place });
             }
@@ -82,7 +91,9 @@ pub(super) async fn read_once(
     cache: &mut Cache,
 ) -> Result<()> {
     let began = journal.recorder.moment();
+    let timer = Instant::now();
     let rows = connection.rows(stream, cache).await?;
+    journal.recorder.timed(format!("reading {}", stream.name()), timer.elapsed());
     journal.add(&Seen::Rows { stream, began, rows });
     Ok(())
 }

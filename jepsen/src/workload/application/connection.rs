@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
-use quorate_client::{Client, Record};
+use quorate_client::{Client, Consistency, Record};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -21,6 +21,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) sdk: Client,
+    /// In a soak, logs lose their oldest records, and keys are reused.
+    pub(super) is_soak: bool,
     runner: Runner,
     dir: PathBuf,
     /// It starts at the first use.
@@ -68,6 +70,7 @@ impl Connection {
     pub(super) fn to(world: &World, site: usize) -> Result<Self> {
         Ok(Self {
             sdk: sdk_at(world, site)?.with_timeout(CALL_TIMEOUT),
+            is_soak: world.topology.soak.is_some(),
             runner: Runner::of_application()?.at(world, site),
             dir: world.dir.clone(),
             kafka: None,
@@ -165,9 +168,19 @@ impl Connection {
         Ok(cache.rows.clone())
     }
 
+    /// The offset at which a whole log begins.
+    async fn start_of(&self, log: &str) -> Result<u64> {
+        if !self.is_soak {
+            return Ok(0);
+        }
+        let (info, _) = self.sdk.describe_log(log, &Consistency::linearizable()).await?;
+        Ok(info.start_offset)
+    }
+
     /// Reads a whole log with the SDK.
     pub(super) async fn read(&self, log: &str) -> Result<Vec<Entry>> {
-        let all = self.sdk.read(log).from_offset(0).open().await?.collect().await?;
+        let start = self.start_of(log).await?;
+        let all = self.sdk.read(log).from_offset(start).open().await?.collect().await?;
         let entries = all.into_iter().map(|read| {
             entry(&read.record.key.unwrap_or_default(), &read.record.value, read.offset)
         });
@@ -180,7 +193,8 @@ impl Connection {
         for partition in 0..Stream::Orders.partitions() {
             let ask = json!({"do": "committed", "log": log_of(topic, partition), "group": GROUP});
             contents.committed.push(self.ask(ask).await?);
-            contents.orders.extend(self.fetch(topic, partition, 0).await?);
+            let start = self.start_of(&log_of(topic, partition)).await?;
+            contents.orders.extend(self.fetch(topic, partition, start).await?);
         }
         for log in [DONE, DEAD] {
             contents.outcomes.extend(self.read(log).await?.into_iter().filter_map(|job| job.value));

@@ -17,6 +17,7 @@ fn broken<T>(name: &'static str, what: String) -> Ruling<T> {
 struct Write {
     stream: Stream,
     change: Change,
+    sent: Moment,
     /// Only an acknowledged write is ordered before later ones. Any other may still arrive.
     is_acknowledged: bool,
     place: Option<Place>,
@@ -34,12 +35,16 @@ impl Write {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     writes: BTreeMap<Id, Write>,
+    /// The writes of each key, oldest first.
+    by_key: BTreeMap<Stream, BTreeMap<String, Vec<Id>>>,
     /// The values of the orders that the group has received.
     received: BTreeSet<String>,
     /// The acknowledged commits, oldest first.
     commits: Vec<(Moment, Place)>,
     /// When the outcome of each job was acknowledged.
     finished: BTreeMap<String, Moment>,
+    /// Retention may have deleted the orders and jobs that were sent before this moment.
+    expired_before: Moment,
 }
 
 impl Ledger {
@@ -50,11 +55,14 @@ impl Ledger {
                 let write = Write {
                     stream: *stream,
                     change: change.clone(),
+                    sent: at,
                     is_acknowledged: false,
                     place: None,
                     stored_since: None,
                 };
                 assert!(self.writes.insert(*id, write).is_none(), "each write has a new id");
+                let keys = self.by_key.entry(*stream).or_default();
+                keys.entry(change.key.clone()).or_default().push(*id);
             }
             Seen::Acknowledged { id, place } => {
                 self.writes.get_mut(id).expect("it was sent").is_acknowledged = true;
@@ -81,6 +89,7 @@ impl Ledger {
                 self.commits.retain(|(at, _)| at < since);
                 self.finished.retain(|_, at| *at < *since);
             }
+            Seen::Expiry { before } => self.expired_before = *before,
         }
         Ok(())
     }
@@ -90,12 +99,32 @@ impl Ledger {
         if let Some(order) = contents.orders.iter().find(|order| !self.has_received(order)) {
             return broken("app-skipped", format!("the group never got {order:?}"));
         }
-        let outcomes: BTreeSet<_> = contents.outcomes.iter().map(Some).collect();
-        if let Some(job) = contents.jobs.iter().find(|job| !outcomes.contains(&job.value.as_ref()))
+        for (id, order) in self.writes_of(Stream::Orders) {
+            let is_received = self.received.contains(&id.to_string());
+            if order.is_acknowledged && self.may_have_expired(order) && !is_received {
+                return broken("app-skipped", format!("the group never got {order:?}"));
+            }
+        }
+        let outcomes: BTreeSet<_> = contents.outcomes.iter().collect();
+        // Each log is trimmed at its own time, so an outcome can expire before its job.
+        let has_outcome = |job: &String| {
+            outcomes.contains(job) || (self.is_expired_job(job) && self.finished.contains_key(job))
+        };
+        if let Some(job) =
+            contents.jobs.iter().find(|job| !job.value.as_ref().is_some_and(has_outcome))
         {
             return broken("app-job-dropped", format!("{job:?} is neither done nor a dead letter"));
         }
         Ok(())
+    }
+
+    fn may_have_expired(&self, write: &Write) -> bool {
+        write.sent < self.expired_before
+    }
+
+    /// Whether retention may have deleted the job with this value.
+    fn is_expired_job(&self, value: &str) -> bool {
+        self.identify(Stream::Jobs, value).is_ok_and(|id| self.may_have_expired(&self.writes[&id]))
     }
 
     fn has_received(&self, order: &Entry) -> bool {
@@ -173,7 +202,8 @@ impl Ledger {
             *other = id.max(*other);
         }
         for (id, write) in self.writes_of(stream) {
-            if write.was_stored_before(began) && !present.contains(id) {
+            let must_stay = write.was_stored_before(began) && !self.may_have_expired(write);
+            if must_stay && !present.contains(id) {
                 return broken("app-lost", format!("{name} lacks {write:?}"));
             }
         }
@@ -185,20 +215,24 @@ impl Ledger {
         for row in rows.values() {
             self.read(at, stream, row)?;
         }
-        let mut by_key: BTreeMap<&str, Vec<&Write>> = BTreeMap::new();
-        for (_, write) in self.writes_of(stream) {
-            by_key.entry(&write.change.key).or_default().push(write);
-        }
-        for (key, writes) in by_key {
-            let Some(last) = writes.iter().rposition(|write| write.was_stored_before(began)) else {
+        for (key, ids) in self.by_key.get(&stream).into_iter().flatten() {
+            let write_of = |id: &Id| &self.writes[id];
+            let Some(last) = ids.iter().rposition(|id| write_of(id).was_stored_before(began))
+            else {
                 continue;
             };
             let shown = rows.get(key).and_then(|row| row.value.as_ref());
-            let late = writes[..last].iter().filter(|write| !write.is_acknowledged);
-            if late.chain(&writes[last..]).any(|write| write.change.value.as_ref() == shown) {
+            let late = ids[..last].iter().map(write_of).filter(|write| !write.is_acknowledged);
+            // The newest writes come first, so that a read takes no longer as a run goes on.
+            if ids[last..]
+                .iter()
+                .map(write_of)
+                .chain(late)
+                .any(|write| write.change.value.as_ref() == shown)
+            {
                 continue;
             }
-            let last = writes[last];
+            let last = write_of(&ids[last]);
             let name = match shown {
                 None => "app-lost",
                 Some(_) if last.change.value.is_none() => "app-tombstone-missed",
@@ -239,7 +273,7 @@ impl Ledger {
         let jobs: BTreeSet<_> = contents.jobs.iter().filter_map(|job| job.value.as_ref()).collect();
         let mut outcomes = BTreeSet::new();
         for job in &contents.outcomes {
-            if !jobs.contains(job) {
+            if !jobs.contains(job) && !self.is_expired_job(job) {
                 return broken(
                     "app-phantom",
                     format!("job {job} has an outcome, but is not queued"),
@@ -249,7 +283,8 @@ impl Ledger {
                 return broken("app-job-repeated", format!("job {job} has two outcomes"));
             }
         }
-        match self.finished.iter().find(|(job, at)| **at < began && !outcomes.contains(job)) {
+        let is_gone = |job: &String| !outcomes.contains(job) && !self.is_expired_job(job);
+        match self.finished.iter().find(|(job, at)| **at < began && is_gone(job)) {
             Some((job, _)) => broken("app-lost", format!("the outcome of job {job} is gone")),
             None => Ok(()),
         }

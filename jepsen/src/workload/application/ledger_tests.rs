@@ -88,6 +88,42 @@ fn a_fork_loses_only_what_it_announces_and_only_once() {
 }
 
 #[test]
+fn retention_deletes_only_what_is_old_enough() {
+    let expiry = |before| Seen::Expiry { before: Moment(before) };
+    let before = two(Stream::Orders);
+    assert_eq!(ruling(&before, &[expiry(3), orders(&[])]), "valid");
+    assert_eq!(ruling(&before, &[expiry(2), orders(&[])]), "app-lost");
+
+    let before = [two(Stream::Jobs), vec![Seen::Finished("0".into())]].concat();
+    assert_eq!(ruling(&before, &[expiry(1), read(queue(&[]))]), "valid");
+    assert_eq!(ruling(&before, &[expiry(0), read(queue(&[]))]), "app-lost");
+    let without_first_job = || read(Contents { jobs: vec![entry(1, 1)], ..queue(&[0]) });
+    assert_eq!(ruling(&before, &[expiry(1), without_first_job()]), "valid");
+    assert_eq!(ruling(&before, &[expiry(3), read(queue(&[2]))]), "app-phantom");
+
+    let before = two(Stream::Accounts);
+    assert_eq!(ruling(&before, &[expiry(3), row(Stream::Accounts, None)]), "app-lost");
+}
+
+#[test]
+fn work_is_done_before_it_expires() {
+    let left = |all: &[&[Seen]], contents| {
+        let mut ledger = Ledger::default();
+        for (seen, at) in all.concat().iter().zip(0..) {
+            ledger.add(Moment(at), seen).unwrap();
+        }
+        ledger.add(LATE, &Seen::Expiry { before: Moment(1) }).unwrap();
+        ledger.check_drained(&contents).err().map(|it| it.name)
+    };
+    let orders = two(Stream::Orders);
+    assert_eq!(left(&[&orders, &[received(0, 0)]], Contents::default()), None);
+    assert_eq!(left(&[&orders], Contents::default()), Some("app-skipped"));
+    let jobs = two(Stream::Jobs);
+    assert_eq!(left(&[&jobs, &[Seen::Finished("0".into())]], queue(&[1])), None);
+    assert_eq!(left(&[&jobs], queue(&[1])), Some("app-job-dropped"));
+}
+
+#[test]
 fn each_record_was_written_and_is_stored_once() {
     let before = two(Stream::Orders);
     assert_eq!(ruling(&before, &[orders(&[0, 1, 1])]), "app-duplicate");

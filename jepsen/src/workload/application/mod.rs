@@ -16,6 +16,8 @@ mod ledger;
 mod ledger_tests;
 mod seen;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use quorate_client::table::TableOptions;
 use quorate_jepsen_core::ids::Moment;
@@ -31,6 +33,19 @@ use crate::world::World;
 
 /// The compacted topic keeps all records for this long, and then only the latest of each key.
 const COMPACT_AFTER_MS: &str = "5000";
+
+/// The tolerance between the clock of retention and that of the history.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
+
+/// The topic that grows unless it has a retention.
+pub(super) fn growing_topic() -> &'static str {
+    Stream::Orders.name()
+}
+
+/// The other logs that grow unless they have a retention.
+pub(super) fn growing_logs() -> [&'static str; 4] {
+    [Stream::Accounts.name(), Stream::Jobs.name(), DONE, DEAD]
+}
 
 /// The application of a run.
 #[derive(Debug)]
@@ -136,6 +151,13 @@ impl Application {
         let result = tried.await;
         world.remove_gateways(site);
         result
+    }
+
+    /// Records that a retention of this age has just ended.
+    pub(super) fn note_expiry(&self, max_age: Duration) {
+        let kept_ns = max_age.saturating_sub(CLOCK_TOLERANCE).as_nanos() as u64;
+        let before = Moment(self.journal.recorder.moment().0.saturating_sub(kept_ns));
+        self.journal.add(&Seen::Expiry { before });
     }
 
     /// Ends the application, and checks its data. A second call does nothing.

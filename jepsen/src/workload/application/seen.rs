@@ -145,4 +145,8 @@ pub(super) enum Seen {
     Fork {
         since: Moment,
     },
+    /// Retention may have deleted the orders and jobs that were sent before then, and their outcomes.
+    Expiry {
+        before: Moment,
+    },
 }

@@ -11,7 +11,13 @@ pub mod records;
 mod seaweed;
 pub mod store;
 
-use std::{collections::BTreeMap, path::PathBuf, process::Command, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    process::Command,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use parking_lot::Mutex;
@@ -62,6 +68,9 @@ pub struct Archive {
     pub store: Store,
     /// The time between two rounds.
     pub every: Duration,
+    /// The archiver's `--keep`. It begins a chain each time that this has passed.
+    keep: Option<Duration>,
+    opened: Instant,
     state: Mutex<State>,
 }
 
@@ -117,7 +126,15 @@ impl World {
             let dir = std::path::absolute(self.dir.join(&name))?;
             let store = Store::new(dir, weed.as_deref(), self.seed.fork(&name)).await?;
             let every = Duration::from_millis(*every_ms);
-            let archive = Archive { site, store, every, state: Mutex::default() };
+            let keep = self.topology.retention();
+            let archive = Archive {
+                site,
+                store,
+                every,
+                keep,
+                opened: Instant::now(),
+                state: Mutex::default(),
+            };
             self.state.lock().archives.push(Arc::new(archive));
         }
         Ok(())
@@ -161,6 +178,7 @@ impl Archive {
         let mut command = site.cli(&["archive", "run", "--output", "json"])?;
         command.arg(format!("--every={}ms", self.every.as_millis()));
         command.arg(format!("--alarm-after={}ms", ALARM_AFTER.max(4 * self.every).as_millis()));
+        command.args(self.keep.map(|keep| format!("--keep={}s", keep.as_secs())));
         command.args(world.carries_principals().then_some("--tokens"));
         command.env("QUORATE_PROFILE", &self.state.lock().profile);
         // All nodes of the profile may have been replaced when the archiver is restarted.
@@ -204,13 +222,16 @@ impl Archive {
         self.state.lock().had_wrong_clock = true;
     }
 
-    /// The chain that gets the rounds. Only damage or a wrong clock begins another one.
+    /// The chain that gets the rounds. Only damage, a wrong clock or `--keep` begins another one.
     pub fn chain(&self) -> Result<u64> {
         let expected = self.state.lock().damaged_chain + 1;
-        if self.has_true_times() {
+        if self.has_true_times() && self.keep.is_none() {
             return Ok(expected);
         }
-        Ok(self.claims()?.iter().map(|claim| claim.chain).fold(expected, u64::max))
+        let latest = self.claims()?.iter().map(|claim| claim.chain).fold(expected, u64::max);
+        let Some(keep) = self.keep else { return Ok(latest) };
+        let periods = self.opened.elapsed().div_duration_f64(keep) as u64;
+        Ok(latest.min(expected + periods))
     }
 
     /// Records that a fault has damaged the chain, so that the archiver has to begin another one.
