@@ -11,6 +11,7 @@
 //! | `sites`, `mixed_sites` | which of several sites has the gateways' own logs; gateways that know only one |
 //! | `brokers` | which gateways are alive, and which one has a partition or a group |
 //! | `topics` | topics as logs: metadata, creation, deletion and settings |
+//! | `scans` | sharing a scan of all logs between requests |
 //! | `tools` | the requests of tools about the cluster, ACLs, quotas and SCRAM |
 //! | `codec` | Kafka's record batches, both ways |
 //! | `produce`, `fetch` | appending and reading |
@@ -30,6 +31,7 @@ mod metrics;
 mod mixed_sites;
 mod produce;
 mod refusal;
+mod scans;
 mod security;
 mod server;
 mod sites;

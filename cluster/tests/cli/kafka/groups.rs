@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod consumers;
+mod large;
 mod rules;
 mod topic_ids;
 

@@ -72,6 +72,8 @@ struct Shared {
     deadline: Instant,
     /// A search for cursors that began after the request.
     cursors: Option<Arc<Cursors>>,
+    /// A search that may be a few seconds older. A request for many groups outlasts it, and must not repeat it.
+    recent_cursors: Option<Arc<Cursors>>,
     /// An offset that a transaction may still change is an error.
     require_stable: bool,
 }
@@ -87,7 +89,12 @@ fn distinct<'a>(topics: impl Iterator<Item = (&'a str, &'a Vec<i32>)>) -> Vec<(&
 
 pub(super) async fn offset_fetch(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let require_stable = request.require_stable;
-    let mut shared = Shared { deadline: partitions::deadline(), cursors: None, require_stable };
+    let mut shared = Shared {
+        deadline: partitions::deadline(),
+        cursors: None,
+        recent_cursors: None,
+        require_stable,
+    };
     if call.version < BATCHES_SINCE {
         return fetch_single(call, &request, &mut shared).await;
     }
@@ -207,7 +214,13 @@ async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Of
     let recorded = coordinator.with(|registry, _| admit(call, registry, query))?;
     let topics = match (named, recorded) {
         (Some(_), _) => BTreeMap::new(),
-        (None, Some(recorded)) => unrecorded::recent(call).await?.topics_of(name, recorded),
+        (None, Some(recorded)) => {
+            let cursors = match &shared.recent_cursors {
+                Some(cursors) => cursors,
+                None => &*shared.recent_cursors.insert(unrecorded::recent(call).await?),
+            };
+            cursors.topics_of(name, recorded)
+        }
         (None, None) => {
             let cursors = match &shared.cursors {
                 Some(cursors) => cursors,

@@ -27,6 +27,7 @@ use super::{
 use crate::{
     call::Call,
     refusal::Refusal,
+    scans::Age,
     topics::{self, Identified},
 };
 
@@ -225,7 +226,9 @@ async fn check_topics(
         let message = format!("{} may not read the topic {topic:?}", call.caller.principal);
         return Err(Refusal::new(Error::TopicAuthorizationFailed, message));
     }
-    let lookup = if is_due { Some(look_up(call, &subscription).await?) } else { None };
+    // A new member expects the topics that were created just before it started.
+    let age = if heartbeat.epoch == JOIN_EPOCH { Age::Current } else { Age::Recent };
+    let lookup = if is_due { Some(look_up(call, &subscription, age).await?) } else { None };
     if heartbeat.epoch == JOIN_EPOCH {
         let found = lookup.iter().flat_map(|lookup| &lookup.found).map(|topic| &topic.name);
         let topics = subscription.names.iter().chain(found).cloned().collect();
@@ -234,8 +237,9 @@ async fn check_topics(
     Ok(lookup)
 }
 
-async fn look_up(call: &Call, subscription: &Subscription) -> Result<Lookup, Refusal> {
-    let topic = |found: Identified| Topic {
+/// `age` applies to the list of all topics, which only a regular expression needs.
+async fn look_up(call: &Call, subscription: &Subscription, age: Age) -> Result<Lookup, Refusal> {
+    let topic = |found: &Identified| Topic {
         name: found.name.as_str().to_owned(),
         id: found.id,
         partitions: found.partitions,
@@ -243,11 +247,11 @@ async fn look_up(call: &Call, subscription: &Subscription) -> Result<Lookup, Ref
     let mut lookup = Lookup::default();
     if let Some(pattern) = &subscription.pattern {
         let regex = consumers::compile(pattern)?;
-        let is_wanted = |found: &Identified| {
+        let is_wanted = |found: &&Identified| {
             regex.is_match(found.name.as_bytes()) && user(call).may_read(&found.name)
         };
-        match topics::list(call).await {
-            Ok(all) => lookup.found.extend(all.into_iter().filter(is_wanted).map(topic)),
+        match topics::list(call, age).await {
+            Ok(all) => lookup.found.extend(all.iter().filter(is_wanted).map(topic)),
             Err(refusal) => {
                 let reason = refusal.message;
                 call.gateway.report(&format!("can't list the topics for a group: {reason}"));
@@ -265,7 +269,7 @@ async fn look_up(call: &Call, subscription: &Subscription) -> Result<Lookup, Ref
         names.iter().zip(partitions::each(0..names.len(), deadline, identify).await)
     {
         match answer {
-            Ok(found) => lookup.found.push(topic(found)),
+            Ok(found) => lookup.found.push(topic(&found)),
             Err(Error::UnknownTopicOrPartition | Error::InvalidTopicException) => {}
             Err(Error::TopicAuthorizationFailed) => {
                 let message = format!("the client may not read the topic {name:?}");

@@ -6,6 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
+    time::Duration,
 };
 
 use kafka_protocol::{
@@ -27,6 +28,10 @@ use crate::{
     call::Call,
     wire::{OFFSETS_BY_ID_SINCE, id_as_name, id_in_name},
 };
+
+/// The least time for the ids of an answer. Without it, a request that has used up its own time would
+/// lose the groups that it has read, and so would each retry.
+const IDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The topics behind the ids of one request.
 #[derive(Default)]
@@ -114,6 +119,7 @@ pub(crate) async fn offset_fetch(
         }
     }
     let mut answer = committed::offset_fetch(call, request).await;
+    let deadline = deadline.max(Instant::now() + IDS_TIMEOUT);
     let current = current_ids(call, &answer, deadline).await;
     assert_eq!(answer.groups.len(), asked.len(), "each group of a request is answered");
     for (group, asked) in answer.groups.iter_mut().zip(asked) {

@@ -1,26 +1,28 @@
 //! Groups that this site knows only by their cursors, which a link or a restore has brought here.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
 
 use kafka_protocol::ResponseError as Error;
-use parking_lot::Mutex;
 use quorate_client::{Consistency, CursorInfo, ErrorKind, KAFKA_CURSOR_PREFIX, LogInfo};
 use quorate_proto::topics::{Mark, is_topic_name};
 use tokio::time::Instant;
 
 use super::{Answer, names, partitions};
-use crate::{call::Call, topics};
+use crate::{
+    call::Call,
+    scans::{Age, Scans},
+    topics,
+};
 
-/// Cursors can be anywhere. This many logs are searched for them.
-const MAX_SEARCHED_LOGS: usize = 10_000;
+/// Cursors can be anywhere. This many logs are searched for them, which takes a call for each, and
+/// has to end within a request's timeout.
+const MAX_SEARCHED_LOGS: usize = 30_000;
 /// A replication group that is down is given up after half of this.
 const LIST_TIMEOUT: Duration = Duration::from_secs(4);
-/// Tools ask for the offsets of one group after the other, and one search serves them all.
-const RECENT: Duration = Duration::from_secs(5);
 
 /// Topics, each with the number of partitions up to the last that has a cursor.
 type Topics = BTreeMap<String, i32>;
@@ -56,9 +58,7 @@ fn include(topics: &mut Topics, topic: &str, count: i32) {
     *known = count.max(*known);
 }
 
-/// Each caller's last search, and when it ended.
-#[derive(Default)]
-pub struct Searches(Mutex<HashMap<u64, (Arc<Cursors>, Instant)>>);
+pub(super) type Searches = Scans<Cursors, Error>;
 
 /// Whether the last commit was made in another cluster. A copy of a cursor starts at epoch 0.
 pub fn is_copied(cursor: &CursorInfo) -> bool {
@@ -71,32 +71,55 @@ fn partition_of(log: &LogInfo) -> Option<(&str, u32)> {
     is_topic_name(place.0).then_some(place)
 }
 
-/// Like [`search`], but the result may be a few seconds old.
+/// Like [`search`], but the result may be a few seconds old. Tools ask for the offsets of one group
+/// after the other, and one search serves them all.
 pub async fn recent(call: &Call) -> Answer<Arc<Cursors>> {
-    let last = call.gateway.groups.searches.0.lock().get(&call.caller.id).cloned();
-    match last {
-        Some((cursors, ended)) if ended.elapsed() < RECENT => Ok(cursors),
-        _ => search(call).await,
-    }
+    share_search(call, Age::Recent).await
 }
 
+/// Finds the cursors that existed when this call began.
 pub async fn search(call: &Call) -> Answer<Arc<Cursors>> {
+    share_search(call, Age::Current).await
+}
+
+async fn share_search(call: &Call, age: Age) -> Answer<Arc<Cursors>> {
+    call.gateway.groups.searches.share(call.caller.id, age, Box::pin(search_logs(call))).await
+}
+
+async fn search_logs(call: &Call) -> Answer<Cursors> {
     let deadline = partitions::deadline();
     let client = call.caller.client.with_timeout(LIST_TIMEOUT);
     let current = Consistency::linearizable();
     let mut cursors = Cursors::default();
-    let mut logs = Vec::new();
+    let mut searched = 0;
     let mut token: Option<String> = None;
     loop {
         let page = client.list_available_logs("", 0, token.as_deref(), &current).await;
         let page = page.map_err(partitions::error)?;
         cursors.is_partial |= !page.missing_groups.is_empty();
-        logs.extend(page.logs);
+        searched += page.logs.len();
+        add_cursors(call, page.logs, deadline, &mut cursors).await?;
         token = page.next_page;
-        if token.is_none() || logs.len() >= MAX_SEARCHED_LOGS {
-            break;
+        if token.is_none() {
+            return Ok(cursors);
+        }
+        if searched >= MAX_SEARCHED_LOGS {
+            call.gateway.service.remind(&format!(
+                "only the first {MAX_SEARCHED_LOGS} logs are searched for groups' offsets. Kafka's \
+                 tools miss later offsets that were restored, mirrored or set by hand, until a \
+                 consumer has used them; quorate topic lag shows them"
+            ));
+            return Ok(cursors);
         }
     }
+}
+
+async fn add_cursors(
+    call: &Call,
+    mut logs: Vec<LogInfo>,
+    deadline: Instant,
+    cursors: &mut Cursors,
+) -> Answer<()> {
     logs.retain(|log| partition_of(log).is_some());
     let list = |index: usize| cursors_of(call, &logs[index]);
     let listed = partitions::each(0..logs.len(), deadline, list).await;
@@ -105,11 +128,7 @@ pub async fn search(call: &Call) -> Answer<Arc<Cursors>> {
             include(cursors.by_name.entry(name).or_default(), topic, index.cast_signed() + 1);
         }
     }
-    let cursors = Arc::new(cursors);
-    let mut searches = call.gateway.groups.searches.0.lock();
-    searches.retain(|_, (_, ended)| ended.elapsed() < RECENT);
-    searches.insert(call.caller.id, (cursors.clone(), Instant::now()));
-    Ok(cursors)
+    Ok(())
 }
 
 async fn cursors_of(call: &Call, log: &LogInfo) -> Answer<Vec<String>> {

@@ -12,7 +12,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-use crate::{call::Call, topics};
+use crate::{call::Call, scans::Age, topics};
 
 /// Kafka's number for the listeners of brokers, as opposed to those of controllers.
 const BROKER_ENDPOINTS: i8 = 1;
@@ -61,9 +61,9 @@ pub(crate) async fn list_config_resources(
     let resource =
         |kind, name| ConfigResource::default().with_resource_type(kind).with_resource_name(name);
     if is_asked(TOPIC) {
-        match topics::list(call).await {
+        match topics::list(call, Age::Current).await {
             Ok(topics) => {
-                let topics = topics.into_iter().map(|topic| resource(TOPIC, topic.name.0));
+                let topics = topics.iter().map(|topic| resource(TOPIC, topic.name.0.clone()));
                 answer.config_resources.extend(topics);
             }
             Err(refusal) => {

@@ -10,13 +10,13 @@ use tokio::{sync::OnceCell, time::Instant};
 use uuid::Uuid;
 
 use super::{
-    Epochs, copies,
+    Epochs, Identified, copies,
     each::before,
     find,
     ids::{Directory, topic_id},
     topics_of,
 };
-use crate::{call::Call, codec::Rules, refusal::Refusal};
+use crate::{call::Call, codec::Rules, refusal::Refusal, scans::Scans};
 
 /// Settings that were changed through another gateway take effect here within this time.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -202,6 +202,7 @@ impl Generations {
 pub(crate) struct Topics {
     generations: Mutex<Generations>,
     pub(super) directory: Directory,
+    pub(super) listings: Scans<Vec<Identified>, Refusal>,
 }
 
 impl Topics {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -35,7 +36,7 @@ use super::{
     survey::{Survey, find_if_down},
     topics_to_change, unknown,
 };
-use crate::{brokers::Broker, call::Call, refusal::Refusal};
+use crate::{brokers::Broker, call::Call, refusal::Refusal, scans::Age};
 
 /// An answer with so many takes about 40 MB while it is being built.
 pub(super) const MAX_ANSWERED_PARTITIONS: i64 = 200_000;
@@ -181,7 +182,12 @@ async fn describe(call: &Call, asked: Asked, wanted: Wanted, deadline: Instant) 
 }
 
 /// The topics that the caller may read, sorted by name. It lists every log.
-pub(crate) async fn list(call: &Call) -> Result<Vec<Identified>, Refusal> {
+pub(crate) async fn list(call: &Call, age: Age) -> Result<Arc<Vec<Identified>>, Refusal> {
+    let scan = Box::pin(identify_all(call));
+    call.gateway.topics.listings.share(call.caller.id, age, scan).await
+}
+
+async fn identify_all(call: &Call) -> Result<Vec<Identified>, Refusal> {
     let topics = before(Instant::now() + TIMEOUT, all(call, &mut Later::default())).await?;
     Ok(topics.iter().flat_map(|(_, topic)| topic).map(Identified::of).collect())
 }
