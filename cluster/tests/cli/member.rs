@@ -179,6 +179,20 @@ fn several_nodes_are_removed_together_or_not_at_all() {
 }
 
 #[test]
+fn a_node_leaves_the_highest_group_first() {
+    let cluster = Cluster::configured(3, "groups = 2\n");
+    cluster.ok(&["member", "remove", "3", "--timeout", "60s"]);
+    let log = |node| std::fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap();
+    let logs: String = (1..=3).map(log).collect();
+    let mut changes: Vec<&str> =
+        logs.lines().filter(|line| line.contains("changing the members")).collect();
+    // Each line begins with its time.
+    changes.sort_unstable();
+    assert!(changes.first().unwrap().contains("group=1"), "{changes:#?}");
+    assert!(changes.last().unwrap().contains("group=0"), "{changes:#?}");
+}
+
+#[test]
 fn a_read_replica_gets_no_vote() {
     let mut cluster = Cluster::of(1);
     cluster.prepare_node(2);

@@ -135,6 +135,17 @@ fn groups() -> impl Iterator<Item = u32> + Send {
     (0..).take_while(|group| *group < KNOWN_GROUPS.get())
 }
 
+/// Each group once, and always the highest that is left, so that a group comes before the one that it was
+/// split from. This includes groups that are added meanwhile.
+fn in_order_of_removal() -> impl Iterator<Item = u32> + Send {
+    let mut done = BTreeSet::new();
+    std::iter::from_fn(move || {
+        let next = (0..KNOWN_GROUPS.get()).rev().find(|group| !done.contains(group))?;
+        done.insert(next);
+        Some(next)
+    })
+}
+
 /// To be called every tick, so that a group stays known while all nodes are down.
 pub fn note_groups(count: u32) {
     KNOWN_GROUPS.set(KNOWN_GROUPS.get().max(count));
@@ -193,7 +204,7 @@ impl Operator {
         } else if is_placed {
             placement::remove(node).await;
         }
-        for group in groups().filter(|_| !is_placed) {
+        for group in in_order_of_removal().filter(|_| !is_placed) {
             let remove = Change { remove: only(node), ..Change::default() };
             while let Outcome::TooFew = self.change(group, &remove, may_be_refused).await {
                 if may_be_refused {

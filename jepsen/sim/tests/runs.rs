@@ -53,6 +53,12 @@ fn placement_settles_after_rare_schedules() {
 }
 
 #[test]
+fn a_voter_that_missed_a_split_is_removed_while_another_is_lost() {
+    let outcome = run::run(&Plan { fault_ticks: 6000, ..plan(20_261_231_001_733) });
+    assert_eq!(outcome.verdict(), Verdict::Valid, "{:?}", outcome.violations);
+}
+
+#[test]
 fn a_leader_with_a_hung_disk_hands_over_unless_a_majority_hangs() {
     let plan = Plan { fault_ticks: 6000, ..plan(0) };
     for name in ["stalled_leader_stays", "hand_over_to_stalled"] {

@@ -169,6 +169,14 @@ async fn members(groups: &[Group]) -> Result<Vec<Vec<Member>>, Failure> {
     Ok(members)
 }
 
+/// A node leaves a group only after the groups that were split from it, which have higher numbers.
+/// If it has missed a split, it can get its replica of the new group only as a member of the old one,
+/// and the new group may need its vote.
+fn in_order_of_removal(groups: &[Group]) -> impl Iterator<Item = &Group> {
+    assert!(groups.is_sorted_by_key(|group| group.number), "groups are listed by number");
+    groups.iter().rev()
+}
+
 fn is_in(node: u64) -> impl Fn(&Vec<Member>) -> bool {
     move |group| group.iter().any(|member| member.node_id == node)
 }
@@ -198,7 +206,7 @@ async fn replace(args: &ReplaceArgs, global: &Global, output: Output) -> Result<
     for group in &groups {
         group.add_learner(new, peer, client).await?;
     }
-    for group in &groups {
+    for group in in_order_of_removal(&groups) {
         group.wait_until_caught_up(new, args.catch_up_timeout).await?;
         group
             .change(&Change { promote: Some(new), remove: vec![args.old] }, args.catch_up_timeout)

@@ -12,7 +12,7 @@ use quorate_client::{
 use quorate_kit::{exit::Failure, options::Global, output::Output};
 use quorate_proto::zones::CriticalZones;
 
-use super::{Change, Group, groups, is_in, members, no_such_member};
+use super::{Change, Group, groups, in_order_of_removal, is_in, members, no_such_member};
 use crate::{
     args::RemoveArgs,
     commands::placement::{critical_zones, list, wait},
@@ -127,7 +127,7 @@ async fn leave_each_group(
         return Err(Failure::refused("no other voter would be left; nothing was changed")
             .advise("add a node first"));
     }
-    for group in groups {
+    for group in in_order_of_removal(groups) {
         group.change(&Change { promote: None, remove: ids.to_vec() }, timeout).await?;
     }
     let zones = members[0].iter().map(|member| (member.node_id, member.zone.clone())).collect();
