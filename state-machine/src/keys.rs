@@ -9,7 +9,7 @@
 //! | log      | `L` name                                                        | [`crate::values::LogMeta`]   |
 //! | name     | `N` incarnation                                                 | the log's name               |
 //! | attrs    | `E` incarnation                                                 | [`crate::attributes::Attributes`] |
-//! | batch    | `B` incarnation, last offset, timestamp, bytes before, [saved]  | part ([`crate::entry`])      |
+//! | batch    | `B` incarnation, last offset, timestamp, bytes before, `[saved]` | part ([`crate::entry`])      |
 //! | producer | `P` incarnation, producer id                                    | [`crate::producers`] head       |
 //! | chunk    | `Q` incarnation, producer id, slot u8                           | [`crate::producers`] chunk      |
 //! | expiry   | `X` incarnation, bucket, producer id                            | empty                        |

@@ -39,7 +39,7 @@ const MIRROR_EXPIRING: u8 = 56;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorLogs {
     pub link: LinkName,
-    /// Must be [`Link::run`].
+    /// Must be [`link::Link::run`].
     pub run: u64,
     /// Each lane's commands take effect in the order of their sequences, from 1 on.
     pub lane: u32,
