@@ -25,10 +25,15 @@ pub fn is_elsewhere(map: Option<&PlacementMap>, group: GroupId, node: u64) -> bo
     map.is_some_and(|map| map.group(group.0).and_then(|placed| placed.replica_on(node)).is_none())
 }
 
+/// Whether the node is salvaged, and its replica of this group is absent or damaged.
+pub(super) fn lacks(context: &Context, group: GroupId) -> bool {
+    context.salvaged.get().is_some_and(|groups| !groups.contains_key(&group))
+}
+
 /// # Errors
-/// The node is salvaged, and its replica of this group is absent or damaged.
+/// The node [`lacks`] the group.
 fn check_group(context: &Context, group: GroupId) -> Result<(), ApiError> {
-    if context.salvaged.get().is_none_or(|groups| groups.contains_key(&group)) {
+    if !lacks(context, group) {
         return Ok(());
     }
     if is_elsewhere(context.replicas.placement().as_deref(), group, context.node_id) {

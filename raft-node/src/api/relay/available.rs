@@ -11,7 +11,7 @@ use quorate_state_machine::types::GroupId;
 use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{Errand, concerns_the_replica, is_needed};
-use crate::api::{context::Deadline, errors::ApiError};
+use crate::api::{context::Deadline, errors::ApiError, salvage};
 
 /// The answers of all groups that were asked.
 pub(in crate::api) struct Gathered<V, T> {
@@ -57,9 +57,10 @@ impl Errand<'_> {
         let (views, gathered) = join(join_all(views), relayed).await;
         let mut gathered = gathered?;
         for (group, view) in local.into_iter().zip(views) {
+            let is_lacking = salvage::lacks(self.context, group);
             match view {
                 Ok(view) => gathered.local.push((group, view)),
-                Err(error) if partial.is_some() && is_outage(&error) => {
+                Err(error) if partial.is_some() && (is_lacking || is_outage(&error)) => {
                     gathered.missing.insert(group.0, error);
                 }
                 Err(error) => return Err(error),
