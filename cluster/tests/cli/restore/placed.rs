@@ -90,11 +90,20 @@ fn survivors_with_different_groups_are_combined_with_an_archive_from_before_the_
     let [(_a, a), (_b, b), (_c, c)] =
         [lacking[0], lacking[1], arrived].map(|node| salvage(&old, node));
 
-    for line in ["log list".to_owned(), format!("read {}", logs[3])] {
-        let mut command =
-            new.command(&words(&format!("{line} --consistency eventual --profile {a}")));
-        let answer = command.env_remove("QUORATE_ENDPOINTS").output().unwrap();
-        assert!(crate::cluster::text(&answer.stderr).contains("no replica of group"), "{answer:?}");
+    let at_survivor = |line: &str| {
+        let line = format!("{line} --consistency eventual --timeout 4s --profile {a}");
+        new.command(&words(&line)).env_remove("QUORATE_ENDPOINTS").output().unwrap()
+    };
+    let answer = at_survivor(&format!("read {}", logs[3]));
+    assert!(crate::cluster::text(&answer.stderr).contains("no replica of group"), "{answer:?}");
+    let answer = at_survivor("log list --output json");
+    assert_eq!(answer.status.code(), Some(1), "{answer:?}");
+    let list: serde_json::Value = serde_json::from_slice(&answer.stdout).unwrap();
+    for ((log, group), (holders, _)) in logs.iter().zip(&groups).zip(&nodes) {
+        let is_held = holders.contains(&lacking[0]);
+        let is_listed = list["logs"].as_array().unwrap().iter().any(|row| row["name"] == **log);
+        let is_missing = list["missing_groups"].as_array().unwrap().iter().any(|n| n == group);
+        assert_eq!((is_listed, is_missing), (is_held, !is_held), "{log}: {list}");
     }
     let missing = ["no survivor has the logs of group", &lost.to_string()];
     refused(&new, &format!("restore --yes --survivors {a},{b}"), &missing);
