@@ -180,16 +180,23 @@ fn several_nodes_are_removed_together_or_not_at_all() {
 
 #[test]
 fn a_node_leaves_the_highest_group_first() {
-    let cluster = Cluster::configured(3, "groups = 2\n");
-    cluster.ok(&["member", "remove", "3", "--timeout", "60s"]);
+    let mut cluster = Cluster::configured(3, "groups = 2\n");
+    cluster.prepare_node(4);
+    cluster.start_node(4);
+    let at4 = place(&cluster, 4);
+    let replace = with_place(&["member", "replace", "3", "4", "--timeout", "60s"], &at4);
+    cluster.wait("the new node runs", |c| c.quorate(&replace).status.success());
+    cluster.ok(&["member", "remove", "2", "--timeout", "60s"]);
+
     let log = |node| std::fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap();
-    let logs: String = (1..=3).map(log).collect();
-    let mut changes: Vec<&str> =
-        logs.lines().filter(|line| line.contains("changing the members")).collect();
-    // Each line begins with its time.
-    changes.sort_unstable();
-    assert!(changes.first().unwrap().contains("group=1"), "{changes:#?}");
-    assert!(changes.last().unwrap().contains("group=0"), "{changes:#?}");
+    let logs: String = (1..=4).map(log).collect();
+    for removal in ["remove={3}", "remove={2}"] {
+        let mut changes: Vec<&str> = logs.lines().filter(|line| line.contains(removal)).collect();
+        // Each line begins with its time.
+        changes.sort_unstable();
+        assert!(changes.first().expect(&logs).contains("group=1"), "{changes:#?}");
+        assert!(changes.last().expect(&logs).contains("group=0"), "{changes:#?}");
+    }
 }
 
 #[test]
