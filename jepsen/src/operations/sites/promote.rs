@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use quorate_client::{Bookmark, Consistency, ErrorKind, copy::LinkKey};
 use quorate_jepsen_core::{
     handover::Fork,
     ids::{Incarnation, Moment, Offset},
 };
 use serde_json::Value;
+use tokio::time::timeout;
 
 use super::{outages::until_stale, rejoin::OldSite, switch::any_group};
 use crate::{
@@ -29,6 +30,18 @@ const SILENCE: Duration = Duration::from_secs(3);
 
 const CUT: Route = Route::Cut(Gate::Reset);
 
+/// On a busy machine, the bound on loss can pass between the cut and the next append. The source then
+/// refuses that append, so the cut is repeated, up to this many times.
+const MAX_CUTS: usize = 5;
+
+/// A source that the runners can't reach.
+struct CutOff {
+    /// The mirror has everything that was acknowledged before this moment.
+    copied_until: Moment,
+    /// An append after the cut, if the run has clients for that.
+    doomed: Option<Bookmark>,
+}
+
 /// The fault strikes during the promotion, or else during the rejoin.
 pub(super) async fn promote(context: &Context<'_>, max_loss_ms: Option<u64>) -> Result<()> {
     let world = context.world;
@@ -40,15 +53,11 @@ pub(super) async fn promote(context: &Context<'_>, max_loss_ms: Option<u64>) -> 
         commands::run(mirror::command(world, to, Some(from), &set)?).await?;
         context.loads.until_served(world).await?;
     }
-    let copied_until = world.recorder.moment();
-    until_copied(world).await?;
-    mirror::route(world, &mirror::runners(world), from, CUT)?;
-    let mut doomed = None;
-    if let Some(mut load) = context.loads.sites().await {
-        doomed = Some(load.caller.append_once().await?.1.bookmark());
-        if max_loss_ms.is_some() {
-            load.until_seen(&[format!("{:?}", ErrorKind::MirrorBehind)]).await?;
-        }
+    let CutOff { copied_until, doomed } = cut_off(context, max_loss_ms.is_some()).await?;
+    if max_loss_ms.is_some()
+        && let Some(mut load) = context.loads.sites().await
+    {
+        load.until_seen(&[format!("{:?}", ErrorKind::MirrorBehind)]).await?;
     }
     // Otherwise a short fault would be over before the command changes anything.
     until_stale(context, SILENCE).await?;
@@ -86,6 +95,29 @@ pub(super) async fn promote(context: &Context<'_>, max_loss_ms: Option<u64>) -> 
     old.rejoin(context).await?;
     context.healed().await;
     Ok(())
+}
+
+/// Cuts the runners off from the source, and then appends records that the promotion will lose.
+async fn cut_off(context: &Context<'_>, bounds_loss: bool) -> Result<CutOff> {
+    let world = context.world;
+    for _ in 0..MAX_CUTS {
+        let copied_until = world.recorder.moment();
+        until_copied(world).await?;
+        mirror::route(world, &mirror::runners(world), world.source(), CUT)?;
+        let Some(mut load) = context.loads.sites().await else {
+            return Ok(CutOff { copied_until, doomed: None });
+        };
+        let append = load.caller.append_once();
+        let in_time = if bounds_loss { timeout(SILENCE, append).await } else { Ok(append.await) };
+        if let Ok(answer) = in_time {
+            let (_, appended) = answer?;
+            return Ok(CutOff { copied_until, doomed: Some(appended.bookmark()) });
+        }
+        context.note("no append was accepted within the bound on loss; the cut is repeated");
+        mirror::route(world, &mirror::runners(world), world.source(), Route::Open)?;
+        load.until_appended().await?;
+    }
+    bail!("the source accepted no append after any of {MAX_CUTS} cuts")
 }
 
 /// Runs the command. Returns the moment up to which it has reported the copy as complete.
