@@ -62,7 +62,7 @@ pub(crate) fn is_sealed(row: &LinkStatus, term: u64) -> bool {
 }
 
 /// Whether `wider` matches every name that `pattern` does, apart from a topic's first log.
-fn covers(wider: &str, pattern: &str) -> bool {
+pub(crate) fn covers(wider: &str, pattern: &str) -> bool {
     wider == pattern || patterns::matches(wider, pattern)
 }
 

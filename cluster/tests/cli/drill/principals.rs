@@ -1,10 +1,18 @@
 //! Principals and tokens move to another cluster on request, and no revocation is undone.
 
+use std::fs;
+
 use quorate_client::{ChangeAccessRequest, Client, ErrorKind};
+use quorate_local::Process;
 use quorate_proto::admin::v1::AccessOrigin;
 
 use super::{Token, answer, append, finding, paste_fix, run, secured};
-use crate::{access::with_token, cluster::text, sites::block_on};
+use crate::{
+    access::with_token,
+    advice::quoted_command,
+    cluster::text,
+    sites::{Runner, block_on},
+};
 
 #[test]
 fn a_copy_carries_tokens_and_revocations_and_revives_nothing() {
@@ -77,6 +85,39 @@ fn a_switch_is_refused_until_an_application_may_write_at_the_mirror() {
     paste_fix(&eu, finding(&found, "principals", "revoked only at the source"));
     us.ok(&switch);
     assert!(new.works_at(&us) && !old.works_at(&us));
+}
+
+#[test]
+fn a_link_is_extended_only_when_its_runner_may_copy_the_added_logs() {
+    let [eu, us] = ['a', 'b'].map(secured);
+    append(&eu, "orders", "1\n");
+    run(&eu, "topic create invoices --partitions 2\naccess add runner --allow replicate:orders");
+    us.ok(&["mirror", "create", "dr", "--from", &eu.profile, "--logs", "orders"]);
+    let token = Token::issue(&eu, "runner");
+    let profile = eu.path("runner.toml");
+    let site = format!("endpoints = [{:?}]\nca = \"certs/ca.pem\"", eu.address(1));
+    fs::write(&profile, format!("{site}\ntoken_file = {:?}\n", token.id)).unwrap();
+    let mut runner = Runner(Process::new(us.path("runner.log")));
+    let command = us.command(&["mirror", "run", "dr", "--from", profile.to_str().unwrap()]);
+    runner.0.start(command).unwrap();
+    eu.wait("the runner's report", |eu| {
+        let status = eu.quorate(&["status", "--output", "json"]);
+        let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap();
+        status["services"][0]["principal"] == "runner"
+    });
+
+    for (here, other, logs) in [(&us, &eu, "invoices"), (&eu, &us, "refunds/*")] {
+        let extend = ["mirror", "extend", "dr", "--from", &other.profile, "--logs", logs];
+        let refusal = here.fails(&extend, 1);
+        assert!(refusal.contains("may not replicate the added logs"), "{refusal}");
+        here.paste_ok(quoted_command(&refusal));
+        here.ok(&extend);
+    }
+    append(&eu, "refunds/1", "copied\n");
+    us.wait("the copy", |us| {
+        assert!(runner.0.is_running(), "the runner has exited");
+        text(&us.quorate(&["read", "refunds/1"]).stdout) == "copied\n"
+    });
 }
 
 #[test]

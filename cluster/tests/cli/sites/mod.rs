@@ -19,6 +19,6 @@ mod tables;
 mod went_back;
 
 pub use self::{
-    fixture::{Site, block_on},
+    fixture::{Runner, Site, block_on},
     tables::TestTable,
 };

@@ -4,12 +4,13 @@ use quorate_kit::{exit::Failure, options::Global, output::Output, shell};
 use quorate_proto::patterns::Incomplete;
 use serde_json::{Value, json};
 
-use super::{args::ExtendArgs, sites::Sites};
+use super::{args::ExtendArgs, checks::runners, sites::Sites};
 use crate::{LostTopic, topics::name_topics};
 
 pub async fn extend(args: &ExtendArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let name = &args.link.name;
     let sites = Sites::open(name, &args.link.from, global).await?;
+    runners::refuse_extension(&sites, &args.logs).await?;
     let topics = sites.mirror.add_logs(&args.logs).await.map_err(|e| sites.failure(e))?;
     let (here, _) = sites.mirror.sites(true).await.map_err(|e| sites.failure(e))?;
     let patterns = &here.rows[0].patterns;

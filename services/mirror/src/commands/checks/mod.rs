@@ -6,11 +6,13 @@
 //! | `nodes` | health, age, format level, space |
 //! | `logs` | topics, dead letters, atomic appends, consumer groups, cursors, archive reads |
 //! | `principals` | whether the applications may work at the mirror |
+//! | `runners` | before `mirror extend`: whether the runners may copy the added logs |
 //! | `transactions` | Kafka's unfinished transactions |
 
 mod logs;
 mod nodes;
 mod principals;
+pub mod runners;
 pub mod transactions;
 
 use std::{fmt::Display, time::Duration};

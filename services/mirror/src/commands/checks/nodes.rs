@@ -32,7 +32,7 @@ const DISK_FILLING: &str = "disk_filling";
 /// The answers of a site's nodes.
 #[derive(Default)]
 pub struct Nodes {
-    statuses: Vec<StatusResponse>,
+    pub statuses: Vec<StatusResponse>,
     /// Their addresses.
     silent: Vec<String>,
     /// The caller lacks `observe`.

@@ -34,7 +34,7 @@ pub async fn read(site: &Site) -> Result<Option<GetAccessResponse>> {
     Ok(table)
 }
 
-fn is_closed(table: &GetAccessResponse) -> bool {
+pub fn is_closed(table: &GetAccessResponse) -> bool {
     table.enforced || !table.administrators.is_empty()
 }
 
