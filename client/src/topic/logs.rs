@@ -39,7 +39,8 @@ pub(super) fn describe<'a>(
     Box::pin(async move {
         match client.describe_log(log, &Consistency::linearizable()).await {
             Ok((log, _)) => Ok(Some(log)),
-            Err(error) if is_gone(&error) => Ok(None),
+            // No incarnation is named, so `LogRecreated` means a promotion, and the log may exist.
+            Err(error) if error.kind() == ErrorKind::LogNotFound => Ok(None),
             Err(error) => Err(error),
         }
     })

@@ -145,6 +145,9 @@ fn a_promotion_stops_a_running_client_and_a_new_one_avoids_the_stale_site() {
         };
         let error = tokio::time::timeout(TIMEOUT, refused).await.unwrap();
         assert!(error.message().contains("promoted by force"), "{error}");
+        // This is the error that ends a topic's worker.
+        let error = running.topics().find("a").await.unwrap_err().into_error();
+        assert_eq!(error.kind(), ErrorKind::LogRecreated, "{error}");
 
         let restarted = both.build().unwrap();
         restarted.append("a", ["kept"]).await.unwrap();
