@@ -9,6 +9,7 @@
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `silent`: which nodes don't answer this one.
+//! - `timestamps`: a warning while a group's clock catches up.
 //!
 //! A node reports only what it sees itself. To show the whole cluster, `node::overview` and
 //! `quorate status` ask every node and merge the answers.
@@ -21,6 +22,7 @@ pub mod links;
 pub mod placement;
 pub mod rules;
 pub mod silent;
+mod timestamps;
 
 use std::{
     collections::BTreeMap,
@@ -40,6 +42,7 @@ use self::{
     placement::PlacementFacts,
     rules::{About, Alarms, Facts, GroupFacts},
     silent::Silent,
+    timestamps::Timestamps,
 };
 use crate::{
     clock::Clock,
@@ -123,15 +126,21 @@ pub struct Monitor {
     leaders: Leaders,
     state: Mutex<(Alarms, History)>,
     unproven: Mutex<Unproven>,
+    timestamps: Timestamps,
 }
 
 impl Monitor {
     /// Starts monitoring, until the process exits.
     #[must_use]
     pub fn watch(sources: Sources) -> Arc<Self> {
-        let leaders = Leaders::default();
-        let (state, unproven) = (Mutex::default(), Mutex::default());
-        let this = Arc::new(Self { sources, silent: Silent::default(), leaders, state, unproven });
+        let this = Arc::new(Self {
+            sources,
+            silent: Silent::default(),
+            leaders: Leaders::default(),
+            state: Mutex::default(),
+            unproven: Mutex::default(),
+            timestamps: Timestamps::default(),
+        });
         let monitor = this.clone();
         runtime::spawn(async move {
             let (mut committed, mut recorders) = (BTreeMap::new(), BTreeMap::new());
@@ -158,10 +167,14 @@ impl Monitor {
     /// `committed`: the groups' commit indexes at the previous check.
     async fn check(self: &Arc<Self>, committed: &mut BTreeMap<GroupId, LogIndex>) {
         let this = self.clone();
-        let read = move || FromDisk {
-            volume: Volume::of(&this.sources.data_dir).ok(),
-            archives: archives::on_leader(&this.sources.first, this.sources.clock.wall_ms()),
-            links: this.links(),
+        let read = move || {
+            let now_ms = this.sources.clock.wall_ms();
+            this.timestamps.check(&(this.sources.groups)(), now_ms);
+            FromDisk {
+                volume: Volume::of(&this.sources.data_dir).ok(),
+                archives: archives::on_leader(&this.sources.first, now_ms),
+                links: this.links(),
+            }
         };
         let FromDisk { volume, archives, links } =
             self.sources.disks.ask(read).await.unwrap_or_default();
