@@ -394,7 +394,7 @@ pub enum Refused {
     /// The name belongs to a link whose other site writes.
     #[error(
         "log {log:?} is read-only here, because link {:?} mirrors it from another site. Write at that site, or \
-         make this one the source with `quorate mirror switch`",
+         make this one the source with `quorate mirror switch LINK --from SOURCE_PROFILE`",
         .link.as_str()
     )]
     Mirrored { log: LogName, link: LinkName },

@@ -217,7 +217,7 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
             );
             if group.leader().is_none() || group.members().changing {
                 reasons.insert(format!(
-                    "group {} is electing a leader or changing its members",
+                    "group {} has no leader, or is changing its members",
                     group.id
                 ));
             }

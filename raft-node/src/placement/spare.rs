@@ -101,9 +101,8 @@ impl Placement {
                 let Some((_, report)) =
                     survey.groups.get(&group).filter(|(_, report)| !report.changing)
                 else {
-                    reasons.insert(format!(
-                        "group {group} is electing a leader or changing its members"
-                    ));
+                    reasons
+                        .insert(format!("group {group} has no leader, or is changing its members"));
                     continue;
                 };
                 let committed = *committed.entry(group).or_insert(report.commit_index);

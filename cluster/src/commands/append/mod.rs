@@ -337,9 +337,12 @@ impl Run<'_> {
             _ if resumable && !uncertain && failure.detail.is_invalid() => {
                 let rest = id.filter(|_| tally.records() > 0);
                 let rest = rest.map(|id| format!(", and append the rest with --producer-id {id}"));
+                let keys = match what.contains(" key") {
+                    true => " (keys come from --key-field or --key-separator)",
+                    false => "",
+                };
                 Failure { what, ..failure }.advise(format!(
-                    "correct the input or the options (keys come from --key-field or \
-                     --key-separator){}",
+                    "correct the input or the options{keys}{}",
                     rest.unwrap_or_default()
                 ))
             }

@@ -124,7 +124,14 @@ async fn list(
         if missing_groups.is_empty() {
             return Err(first_site_down());
         }
-        return Err(unavailable(&missing_groups, "the list is incomplete"));
+        let failure = unavailable(&missing_groups, "the list is incomplete");
+        return Err(match consistency.level() {
+            Level::Eventual => failure.advise(
+                "a salvaged node has only its own groups; in a running cluster, quorate status shows \
+                 which nodes are down",
+            ),
+            _ => failure,
+        });
     }
     if logs.is_empty() && !output.is_json() {
         output.note("there are no logs");

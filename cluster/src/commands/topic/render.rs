@@ -66,7 +66,7 @@ fn notes(summary: &Summary<'_>) -> Vec<String> {
         summary.rows.map(|rows| format!("table of {}", counted(rows, "row"))),
         summary.copy.then(|| "read-only copy".to_owned()),
         (summary.state != "ready").then(|| format!("{} has not finished", summary.state)),
-        (missing > 0).then(|| format!("{} missing", counted(missing, "partition"))),
+        (missing > 0).then(|| format!("{} unavailable or lost", counted(missing, "partition"))),
         (!differing.is_empty()).then(|| format!("other limits in {}", some_of(differing.iter()))),
     ];
     notes.into_iter().flatten().collect()

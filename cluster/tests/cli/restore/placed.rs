@@ -98,6 +98,7 @@ fn survivors_with_different_groups_are_combined_with_an_archive_from_before_the_
     assert!(crate::cluster::text(&answer.stderr).contains("no replica of group"), "{answer:?}");
     let answer = at_survivor("log list --output json");
     assert_eq!(answer.status.code(), Some(1), "{answer:?}");
+    assert!(crate::cluster::text(&answer.stderr).contains("only its own groups"), "{answer:?}");
     let list: serde_json::Value = serde_json::from_slice(&answer.stdout).unwrap();
     for ((log, group), (holders, _)) in logs.iter().zip(&groups).zip(&nodes) {
         let is_held = holders.contains(&lacking[0]);

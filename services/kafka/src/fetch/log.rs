@@ -131,7 +131,8 @@ pub(super) fn report(call: &Call, topic: &str, refusal: &Refusal) -> i16 {
     use ResponseError::{NotLeaderOrFollower, UnknownServerError, UnknownTopicOrPartition};
     let error = for_consumers(refusal.error);
     if matches!(error, NotLeaderOrFollower | UnknownServerError) {
-        call.gateway.report(&format!("can't read topic {topic:.249}: {}", refusal.message));
+        let problem = format!("can't read topic {topic:.249}: {}", refusal.message);
+        call.gateway.service.remind(&problem);
     }
     if error == UnknownTopicOrPartition {
         call.gateway.topics.forget(topic);
