@@ -69,7 +69,8 @@ pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
             Err(why) if has_certificate && why.kind() == ErrorKind::Unavailable => {}
             next => refused(&what, next)?,
         }
-        // So a call may have to be repeated on a new connection, until it gets a final answer.
+        // So a call may have to be repeated on a new connection, until it gets a final answer. Nor does a
+        // node give one while it can't confirm that its rules are current.
         let mut deadline = Deadline::after(TIMEOUT);
         loop {
             let read = node.read(&log).consistency(Consistency::eventual());
@@ -78,7 +79,7 @@ pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
                 ("reading", read.open().await.map(drop)),
                 ("tailing", node.tail(&log).open().await.map(drop)),
             ];
-            let may_repeat = has_certificate && !deadline.has_passed();
+            let may_repeat = !deadline.has_passed();
             let mut is_final = true;
             for (call, result) in results {
                 match result {
