@@ -20,8 +20,9 @@ use super::{
 };
 use crate::refusal::Refusal;
 
-/// Bounds the memory of the tails, here and in the nodes.
-const MAX_TAILS: usize = 8192;
+/// Bounds the memory of the tails, here and in the nodes. One connection to a node can carry them all. A
+/// log without a tail is polled, which costs several times as much.
+const MAX_TAILS: usize = quorate_proto::MAX_SHARED_TAILS;
 
 /// Nodes of version 0.8.0 need a stream for each tail. The SDK spreads them over four connections, and nodes allow
 /// 1,000 streams on each.
