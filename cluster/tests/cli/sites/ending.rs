@@ -291,7 +291,8 @@ fn the_advice_for_an_interrupted_promotion_and_switch_loses_no_record() {
     append(&eu, "b");
 
     let refusal = block_on(async { us.client().fence("orders", None, None).await }).unwrap_err();
-    eu.paste_ok(&format!("{} dr --from {}", quoted_command(refusal.message()), eu.profile));
+    let switch = quoted_command(refusal.message()).replace(" LINK ", " dr ");
+    eu.paste_ok(&switch.replace("SOURCE_PROFILE", &eu.profile));
     append(&us, "c");
     assert_eq!(us.ok(&["read", "orders"]), "a\npaid\nb\nc\n");
 }
