@@ -114,6 +114,19 @@ impl Cluster {
         (this, proxies)
     }
 
+    /// Starts nodes that each have a proxy at their advertised address for clients.
+    pub async fn start_with_client_proxies(nodes: usize, settings: &str) -> (Self, Vec<Proxy>) {
+        let mut this = Self::prepare(nodes);
+        let mut proxies = Vec::new();
+        for n in 0..nodes {
+            let [listens, _, _] = this.ports(n);
+            let [advertised] = this.builder.free_ports().expect("a free port");
+            this.builder.machines[n].node.advertise_client = format!("127.0.0.1:{advertised}");
+            proxies.push(Proxy::start(advertised, listens).await);
+        }
+        (this.started(settings).await, proxies)
+    }
+
     /// Starts nodes whose advertised addresses for clients all lead to the port `to`.
     pub async fn start_advertising(nodes: usize, to: u16) -> (Self, Vec<Proxy>) {
         let mut this = Self::prepare(nodes);

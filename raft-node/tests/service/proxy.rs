@@ -38,6 +38,11 @@ impl Proxy {
             tokio::task::yield_now().await;
         }
     }
+
+    /// Passes new connections on again.
+    pub fn reconnect(&self) {
+        self.cut.send_replace(false);
+    }
 }
 
 async fn pass(caller: TcpStream, to: u16) -> io::Result<()> {

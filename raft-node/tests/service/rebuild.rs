@@ -12,13 +12,20 @@ use std::{
 };
 
 use quorate_client::Client;
+use quorate_local::until;
 use quorate_proto::{
-    admin::v1::{DigestAtRequest, MarkDigestRequest, StatusRequest},
-    v1::Level,
+    admin::v1::{DigestAtRequest, MarkDigestRequest, StatusRequest, TransferLeaderRequest},
+    v1::{Level, Role},
 };
 use quorate_raft_node::runtime::{self, Task};
 
-use crate::service::{all, append, cluster::Cluster, create, different::change_the_digest, read};
+use crate::service::{
+    all, append,
+    cluster::{Cluster, TIMEOUT},
+    create,
+    different::change_the_digest,
+    read,
+};
 
 /// The exit code and the output of the command.
 fn said(output: &Output) -> (Option<i32>, String) {
@@ -116,6 +123,49 @@ async fn a_replica_that_differs_is_made_whole_by_one_command() {
     cluster.stop(odd).await;
     cluster.run(odd);
     is_whole(&cluster, odd, 4).await;
+}
+
+/// Transfers a group to the node `n`, which has this id, and waits until it leads.
+async fn make_leader(cluster: &Cluster, group: u32, n: usize, id: u64) {
+    let leads = async || {
+        let status = cluster.admin(n).status(StatusRequest {}).await;
+        let groups = status.map_err(|why| why.to_string())?.into_inner().groups;
+        if groups.iter().any(|status| status.group == group && status.role() == Role::Leader) {
+            return Ok(());
+        }
+        let mut answers = Vec::new();
+        for other in 0..3 {
+            let request = TransferLeaderRequest { group, to: id };
+            answers.push(cluster.admin(other).transfer_leader(request).await);
+        }
+        Err(format!("{answers:?}"))
+    };
+    until(TIMEOUT, leads).await.expect("the node leads the group");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuilt_node_that_already_leads_group_0_still_joins_the_other_groups() {
+    let (mut cluster, proxies) = Cluster::start_with_client_proxies(3, "groups = 2").await;
+    make_leader(&cluster, 0, 0, 1).await;
+    make_leader(&cluster, 1, 1, 2).await;
+    cluster.stop(2).await;
+    let (code, text) = said(&cluster.rebuild(2, &[]));
+    assert_eq!(code, Some(0), "{text}");
+
+    // The leader of group 0 can't reach the leader of group 1, so the new node joins only group 0.
+    proxies[1].cut().await;
+    cluster.run(2);
+    cluster.wait_for(2, "has a vote", |group| group.voters.contains(&4)).await;
+    make_leader(&cluster, 0, 2, 4).await;
+    proxies[1].reconnect();
+
+    let votes_everywhere = async || {
+        let status = cluster.admin(2).status(StatusRequest {}).await;
+        let groups = status.map_err(|why| why.to_string())?.into_inner().groups;
+        let voters: Vec<_> = groups.into_iter().map(|group| group.voters).collect();
+        if voters == [[1, 2, 4], [1, 2, 4]] { Ok(()) } else { Err(format!("{voters:?}")) }
+    };
+    until(TIMEOUT, votes_everywhere).await.expect("the new node is a voter in both groups");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,6 @@
 //! The background loop that completes joins by name. The leader of group 0 adds each new node to
 //! the other groups, and removes the node that it replaces. It works from the members list alone,
-//! so the next leader can continue.
+//! so the next leader can continue. If that is the new node itself, the other groups' leaders add it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,6 +34,7 @@ impl Joining {
             runtime::sleep(CHECK_EVERY).await;
             let group = self.first_group();
             if group.role() != Role::Leader {
+                self.bring_in_first_leader().await;
                 continue;
             }
             let groups: Vec<Members> = self.groups().map(|group| group.members()).collect();
@@ -66,21 +67,52 @@ impl Joining {
         }
     }
 
+    /// Adds the leader of group 0 to the groups that this node leads, if it is a new node. It can't
+    /// add itself, because only a group's members know the group's leader.
+    async fn bring_in_first_leader(&self) {
+        if self.context.replicas.placement().is_some() {
+            return;
+        }
+        let first = self.first_group();
+        let Some(leader) = first.leader() else { return };
+        let Some(member) = first.members().nodes.remove(&leader.id) else { return };
+        let Some(joined) = member.joined else { return };
+        let target = Target { id: leader.id, address: member.address };
+        for group in self.groups().filter(|group| group.role() == Role::Leader) {
+            if group.members().nodes.contains_key(&target.id) {
+                continue;
+            }
+            if let Err(why) = self.step_in(&group, &target, &joined.replaces).await {
+                // The new node itself warns if this takes long.
+                tracing::debug!(node = target.id, group = %group.id, "can't add the new node: {why}");
+            }
+        }
+    }
+
     async fn next_steps(&self, target: &Target, replaces: &BTreeSet<NodeId>) -> Result<(), String> {
         let mut missing = Ok(());
         for group in &self.context.replicas.all_groups().map_err(|why| why.to_string())? {
-            let members = group.members();
-            let step = match replaces.iter().find(|old| members.nodes.contains_key(old)) {
-                // At once: the new node may have the same addresses.
-                Some(old) => self.remove(group, *old).await,
-                None if !self.rules.has_run(target.id, group) => Err("it has not started".into()),
-                None => self.next_step(group, target).await.map(drop),
-            };
-            if let Err(why) = step {
+            if let Err(why) = self.step_in(group, target, replaces).await {
                 missing = Err(format!("group {}: {why}", group.id));
             }
         }
         missing
+    }
+
+    /// Takes the next step in one group.
+    async fn step_in(
+        &self,
+        group: &Group,
+        target: &Target,
+        replaces: &BTreeSet<NodeId>,
+    ) -> Result<(), String> {
+        let members = group.members();
+        match replaces.iter().find(|old| members.nodes.contains_key(old)) {
+            // At once: the new node may have the same addresses.
+            Some(old) => self.remove(group, *old).await,
+            None if !self.rules.has_run(target.id, group) => Err("it has not started".into()),
+            None => self.next_step(group, target).await.map(drop),
+        }
     }
 
     /// Removes a replaced node from another group.
