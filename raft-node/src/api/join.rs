@@ -6,10 +6,12 @@
 //!
 //! - `by_name`: the same for nodes that have a name and addresses in their configuration.
 //! - `arrivals`: brings those nodes into all groups, in the background.
+//! - `entered`: a node that is being removed is not brought in again.
 //! - `ids`: no id is given twice.
 //! - `rebuilt`: what is special about nodes that are rebuilt.
 mod arrivals;
 mod by_name;
+mod entered;
 pub(super) mod ids;
 mod rebuilt;
 
@@ -32,7 +34,7 @@ use tonic::{Code, Request};
 use uuid::Uuid;
 
 pub use self::by_name::ByName;
-use self::by_name::Rules;
+use self::{by_name::Rules, entered::Entered};
 use super::{context::Context, errors::ApiError, members};
 use crate::{
     advice,
@@ -81,6 +83,7 @@ pub struct Joining {
     changing: Mutex<()>,
     /// For nodes that join by their name.
     rules: Rules,
+    entered: Entered,
 }
 
 /// A node that is being added to all groups.
@@ -145,6 +148,7 @@ impl Joining {
             administrators: names.map(ToString::to_string).collect(),
             changing: Mutex::default(),
             rules: Rules::new(config, book),
+            entered: Entered::default(),
         });
         runtime::spawn(this.clone().bring_in());
         match this.invitations.newcomers() {
@@ -316,7 +320,10 @@ impl Joining {
             }
             let given_up =
                 SystemClock.wall_ms().saturating_sub(newcomer.since_ms) > ABANDON_AFTER_MS;
+            let is_removed = self.entered.contains(node, FIRST)
+                && self.first_group().has_member(node) == Some(false);
             match missing {
+                _ if is_removed => tracing::info!(node, "the new node was removed again"),
                 None if is_placed => tracing::info!(node, "the new node is a member"),
                 None => tracing::info!(node, "the new node is a voter in all groups"),
                 Some(why) if given_up => tracing::error!(
@@ -348,8 +355,12 @@ impl Joining {
     /// Asks the group's leader for what comes next. True if the node is a voter already.
     async fn next_step(&self, group: &Group, newcomer: &Target) -> Result<bool, String> {
         let _changing = self.changing.lock().await;
+        self.entered.note(newcomer.id, group);
         let members = group.members();
         let member = members.nodes.get(&newcomer.id);
+        if member.is_none() && self.entered.contains(newcomer.id, group.id) {
+            return Err("it was removed from this group".to_owned());
+        }
         // Placement gives it its replicas and votes.
         let is_placed = self.context.replicas.placement().is_some()
             && group.has_member(newcomer.id) == Some(true);

@@ -9,12 +9,16 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use quorate_client::Client;
 use quorate_local::until;
 use quorate_proto::{
-    admin::v1::{DigestAtRequest, MarkDigestRequest, StatusRequest, TransferLeaderRequest},
+    admin::v1::{
+        ChangeMembersRequest, DigestAtRequest, MarkDigestRequest, StatusRequest,
+        TransferLeaderRequest,
+    },
     v1::{Level, Role},
 };
 use quorate_raft_node::runtime::{self, Task};
@@ -159,6 +163,11 @@ async fn a_rebuilt_node_that_already_leads_group_0_still_joins_the_other_groups(
     make_leader(&cluster, 0, 2, 4).await;
     proxies[1].reconnect();
 
+    votes_in_both_groups(&cluster).await;
+}
+
+/// Waits until the third node, whose new id is 4, knows that it has a vote in groups 0 and 1.
+async fn votes_in_both_groups(cluster: &Cluster) {
     let votes_everywhere = async || {
         let status = cluster.admin(2).status(StatusRequest {}).await;
         let groups = status.map_err(|why| why.to_string())?.into_inner().groups;
@@ -166,6 +175,34 @@ async fn a_rebuilt_node_that_already_leads_group_0_still_joins_the_other_groups(
         if voters == [[1, 2, 4], [1, 2, 4]] { Ok(()) } else { Err(format!("{voters:?}")) }
     };
     until(TIMEOUT, votes_everywhere).await.expect("the new node is a voter in both groups");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuilt_node_that_is_being_removed_is_not_added_again() {
+    /// Leaders look for nodes that are joining every half second.
+    const SEVERAL_CHECKS: Duration = Duration::from_secs(2);
+    let mut cluster = Cluster::start(3, "groups = 2").await;
+    cluster.leader().await;
+    cluster.stop(2).await;
+    make_leader(&cluster, 0, 0, 1).await;
+    make_leader(&cluster, 1, 0, 1).await;
+    let (code, text) = said(&cluster.rebuild(2, &[]));
+    assert_eq!(code, Some(0), "{text}");
+    cluster.run(2);
+    votes_in_both_groups(&cluster).await;
+
+    // A removal begins with the highest group.
+    let remove = async || {
+        let request = ChangeMembersRequest { group: 1, remove: vec![4], ..Default::default() };
+        let leader = cluster.leader().await;
+        cluster.admin(leader).change_members(request).await
+    };
+    until(TIMEOUT, remove).await.expect("it leaves group 1");
+    runtime::sleep(SEVERAL_CHECKS).await;
+    let status = cluster.admin(0).status(StatusRequest {}).await.expect("a status").into_inner();
+    let members = status.groups[1].members.as_ref().expect("a members list");
+    let ids: Vec<u64> = members.nodes.iter().map(|member| member.node_id).collect();
+    assert_eq!(ids, [1, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -32,6 +32,7 @@ impl Joining {
         let mut logged = BTreeMap::new();
         while !self.context.stop.is_cancelled() {
             runtime::sleep(CHECK_EVERY).await;
+            self.note_entered();
             let group = self.first_group();
             if group.role() != Role::Leader {
                 self.bring_in_first_leader().await;
@@ -64,6 +65,17 @@ impl Joining {
                     }
                 }
             }
+        }
+    }
+
+    /// Every node keeps track, because it may be the next leader while a node is being removed.
+    fn note_entered(&self) {
+        if self.context.replicas.placement().is_some() {
+            return;
+        }
+        let members = self.first_group().members().nodes;
+        for (node, _) in members.iter().filter(|(_, member)| member.joined.is_some()) {
+            self.groups().for_each(|group| self.entered.note(*node, &group));
         }
     }
 
