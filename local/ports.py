@@ -34,7 +34,15 @@ def _take(ports: range) -> None:
         for port, lock in locks.items():
             lock.bind(("127.0.0.1", port))
         for port in ports:
-            socket.create_server(("127.0.0.1", port)).close()
+            _check_free(port)
         # A detached descriptor stays open until the program exits.
         for lock in locks.values():
             lock.detach()
+
+
+def _check_free(port: int) -> None:
+    # It must not listen: a child that another thread is starting holds a copy of the socket for a moment,
+    # and a listening copy would keep the caller from using the port.
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        probe.bind(("127.0.0.1", port))
