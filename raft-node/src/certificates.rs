@@ -194,7 +194,11 @@ fn finish_replacing(files: &Files, node: NodeId) -> io::Result<()> {
     }
     for (new, old) in both.iter().filter(|(new, old)| new != old) {
         tracing::warn!(file = %old.display(), "finishing a replacement that was interrupted");
-        fs::rename(new, old)?;
+        match fs::rename(new, old) {
+            // The renewal was not interrupted after all, and has just renamed the file itself.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            renamed => renamed?,
+        }
         durable::sync_dir(old.parent().expect("a file is in a directory"))?;
     }
     Ok(())
