@@ -301,7 +301,8 @@ mod tests {
             let wanted = Wanted { identity, addresses: vec!["127.0.0.1".to_owned()], days: 9 };
             Authority::open(&authority).unwrap().issue(&wanted).unwrap()
         };
-        let (old, new) = (issue(), issue());
+        let old = issue();
+        let new = issue();
         let dir = tempfile::tempdir().unwrap();
         let [ca, certificate, key] = ["ca.pem", "node.pem", "node.key"].map(|f| dir.path().join(f));
         fs::write(&ca, &authority.certificate).unwrap();
