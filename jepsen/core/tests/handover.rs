@@ -237,6 +237,31 @@ fn a_promoted_incarnation_continues_the_old_one() {
 }
 
 #[test]
+fn only_a_replica_that_lags_behind_a_promotion_shows_the_old_incarnation() {
+    // The third call is the promoted site's append, at its log index 5. The fourth is the read.
+    let history = |linearizable, log_index: u64, asked, records: &[u64]| {
+        let promoted = two_appends().promote(after(1), 1, &[10, 11]);
+        let appended = Script { log_index: 4, ..promoted }.append(12, 1);
+        let lagging = Script { log_index: log_index - 1, ..appended };
+        let mut history = lagging.read(records).end(&[10, 12]);
+        history.ops[3].call = Call::Read { log: LOG.into(), from: Offset(0), linearizable };
+        for (op, answered) in (0..).zip([OLD, OLD, PROMOTED, OLD].map(Some)) {
+            history.identities.push(Identity { op: OpId(op), asked: None, answered });
+        }
+        history.identities[3].asked = asked;
+        history
+    };
+    let finds = |history: History, kind| check(&history).kinds().contains_key(&kind);
+
+    assert_finds(&history(false, 4, None, &[10]), &[]);
+    assert_finds(&history(false, 4, Some(OLD), &[10]), &[]);
+    assert!(finds(history(false, 5, None, &[10]), Kind::DeletedRecordBack));
+    assert!(finds(history(true, 4, None, &[10]), Kind::DeletedRecordBack));
+    assert!(finds(history(false, 4, Some(PROMOTED), &[10]), Kind::WrongIncarnation));
+    assert!(finds(history(false, 4, None, &[10, 11]), Kind::ReadRewritten));
+}
+
+#[test]
 fn the_number_of_an_incarnation_does_not_show_its_age() {
     let history = |incarnations: &[Incarnation]| {
         let mut script = Script::default();

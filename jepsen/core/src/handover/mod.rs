@@ -99,6 +99,7 @@ impl<'a> Branches<'a> {
             branch.ops.retain(|op| handover.follows(op));
             let earlier: HashSet<OpId> = branch.ops.iter().map(|op| op.id).collect();
             survivors::keep(&mut surviving, &earlier, loss);
+            survivors::adopt_lagging_reads(&mut surviving, &earlier, loss);
             abandoned.push(branch);
         }
         Self { abandoned, surviving: Cow::Owned(surviving) }

@@ -42,6 +42,34 @@ pub(super) fn keep(history: &mut History, earlier: &HashSet<OpId>, loss: &Loss) 
     history.claims.retain(|claim| !in_doubt.contains(&claim.op));
 }
 
+/// A replica of the promoted site that has not applied the promotion yet still has the old
+/// incarnations. It may show them to a read that is not linearizable, which then counts as a read
+/// of the promoted log. At or past a position where that log has answered, the old one is an anomaly.
+pub(super) fn adopt_lagging_reads(history: &mut History, earlier: &HashSet<OpId>, loss: &Loss) {
+    let mut identities: HashMap<_, _> =
+        history.identities.iter_mut().map(|identity| (identity.op, identity)).collect();
+    let position = |op: &Op| op.answer.stamp().map(|stamp| stamp.log_index);
+    for (log, fork) in &loss.forks {
+        let is_later = |op: &&Op| op.call.log() == log && !earlier.contains(&op.id);
+        let later: Vec<&Op> = history.ops.iter().filter(is_later).collect();
+        let is_promoted = |op: &&&Op| {
+            identities.get(&op.id).is_some_and(|identity| identity.answered == Some(fork.promoted))
+        };
+        let promoted_at = later.iter().filter(is_promoted).filter_map(|op| position(op)).min();
+        for op in later {
+            let Some(identity) = identities.get_mut(&op.id) else { continue };
+            let may_lag = op.call.linearizable() == Some(false);
+            let lags = position(op).is_some_and(|at| promoted_at.is_none_or(|first| at < first));
+            let is_old = identity.answered == Some(fork.incarnation);
+            let accepts_old = identity.asked.is_none_or(|asked| asked == fork.incarnation);
+            if may_lag && lags && is_old && accepts_old {
+                identity.asked = None;
+                identity.answered = Some(fork.promoted);
+            }
+        }
+    }
+}
+
 /// Reduces an operation that is in doubt, and returns whether anything of it remains. Without a
 /// fork, its log was deleted or never copied.
 fn reduce(op: &mut Op, fork: Option<&Fork>) -> bool {
