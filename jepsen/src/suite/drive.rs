@@ -84,7 +84,10 @@ pub async fn run_plan(options: &Options, plan: &Plan) -> Result<Finished> {
     let history = recorder.history()?;
     driven.with_context(|| format!("the run in {} failed", dir.display()))?;
     let results = evaluate(&dir, &history, &options)?;
-    if results.verdict() == Verdict::Valid && !options.keep_data {
+    // The data of all hunted mutants would take tens of gigabytes.
+    let is_hunted = plan.mutant.is_some() && mutants::hunted(&options).is_some();
+    let needs_diagnosis = results.verdict() != Verdict::Valid && !is_hunted;
+    if !needs_diagnosis && !options.keep_data {
         world.remove_data();
     }
     Ok(Finished { dir, results })
