@@ -51,7 +51,8 @@ WORKSPACES=(. jepsen/sim client/python)
 
 # with_programs COMMAND...: runs a script on the programs that the tests are built with.
 with_programs() {
-  build_tests
+  # A caller that examines the exit code turns `set -e` off.
+  build_tests || return
   QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 3600 "$@"
 }
 
