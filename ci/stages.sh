@@ -51,8 +51,7 @@ WORKSPACES=(. jepsen/sim client/python)
 
 # with_programs COMMAND...: runs a script on the programs that the tests are built with.
 with_programs() {
-  # A caller that examines the exit code turns `set -e` off.
-  build_tests || return
+  build_tests
   QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 3600 "$@"
 }
 
@@ -248,8 +247,9 @@ stage_browser() {
 check_packages() { "$@" deploy/packages/check.sh --full || (($? == 77)); }
 
 stage_packages() {
-  use_static_rocksdb
-  check_packages with_programs
+  # Only the build does without prebuilt packages: the check needs one for the Compose file.
+  (use_static_rocksdb && build_tests)
+  check_packages env QUORATE_BIN_DIR="$BIN_DIR" timeout -k 10 3600
 }
 
 stage_ssh() {
