@@ -40,8 +40,8 @@ TEXT
 }
 
 # The versions in the published results.
-ETCD_VERSION=v3.7.3
-NATS_VERSION=v2.15.2
+ETCD_VERSION=v3.7.5
+NATS_VERSION=v2.15.3
 PEERS_DIR=${CARGO_TARGET_DIR:-$ROOT/target}/peers
 VERSUS=$ROOT/bench/kafka/versus.sh
 
