@@ -35,6 +35,9 @@ const AFTERMATH: Duration = Duration::from_secs(15);
 const SLOW_DISKS: [&str; 3] =
     ["raft.heartbeat_ms=2000", "raft.election_min_ms=6000", "raft.election_max_ms=10000"];
 
+/// All nodes share one disk, whose other contents must not decide where the replicas go.
+const SHARED_DISK: &str = "placement.max_disk_percent=100";
+
 /// Figures by their names in `--output json`.
 type Figures = Vec<(String, f64)>;
 
@@ -81,6 +84,8 @@ async fn placed(
     output: Output,
 ) -> Result<(Cluster, Client), Failure> {
     output.note(&format!("placing {groups} groups on {nodes} nodes"));
+    let settings = [SHARED_DISK.to_owned()].into_iter().chain(args.settings.clone()).collect();
+    let args = &LocalClusterArgs { settings, ..args.clone() };
     let cluster =
         Cluster::start_with(args, "scale", Shape { nodes, spares, ..Shape::groups(1) }).await?;
     let client = cluster.client()?;
@@ -206,6 +211,10 @@ async fn grow(args: &LocalClusterArgs, bytes: u64, output: Output) -> Result<Fig
         Ok::<_, Failure>((took, copies(operator::settled(&client).await?) - before))
     };
     let (took, moved) = writers.during(STEADY, work).await?;
+    if moved == 0 {
+        return Err(Failure::refused("no replica moved to the new nodes, so nothing was measured")
+            .advise("nodes with a nearly full disk get no replicas; choose another with --data"));
+    }
     let mut copied = 0.0;
     for node in 0..cluster.size() {
         copied += cluster.metrics(node).await?.sum("quorate_peer_snapshot_received_bytes_total");

@@ -137,7 +137,7 @@ fn gets_and_compare_and_sets_on_a_table_are_measured() {
 fn splits_growth_and_idle_groups_are_measured() {
     let report = bench("scale split --bytes 4MiB");
     assert!(report["failed_appends"] == 0.0 && report["split_ms"].as_f64() > Some(0.0), "{report}");
-    let report = bench("scale grow --bytes 4MiB --set placement.max_disk_percent=100");
+    let report = bench("scale grow --bytes 4MiB");
     assert!(
         report["failed_appends"] == 0.0 && report["moved_replicas"].as_f64() >= Some(48.0),
         "{report}"
