@@ -28,6 +28,8 @@ with tempfile.TemporaryDirectory() as folder:
         ["", f"-I{PROTO}", f"--python_out={folder}", f"--grpc_python_out={folder}", "quorate/v1/log.proto"]
     )
     assert made == 0
+    # Without this file, Python would prefer an installed package of the same name.
+    (Path(folder) / "quorate" / "__init__.py").touch()
     sys.path.insert(0, folder)
     from quorate.v1 import log_pb2 as wire
     from quorate.v1 import log_pb2_grpc as calls
