@@ -8,7 +8,7 @@ use std::path::Path;
 const NAMES: &[&str] = &["QUORATE_PLANTED", "skip_log_fsync", "stale_leader_read", "ack_on_send"];
 
 fn holds(program: &[u8], name: &str) -> bool {
-    program.windows(name.len()).any(|bytes| bytes == name.as_bytes())
+    memchr::memmem::find(program, name.as_bytes()).is_some()
 }
 
 #[test]

@@ -349,7 +349,7 @@ fn repair_from_the_archive(spaces: usize) {
             Some("seg") => &noise[22][500..516],
             _ => continue,
         };
-        if let Some(at) = bytes.windows(record.len()).position(|there| there == record) {
+        if let Some(at) = memchr::memmem::find(&bytes, record) {
             bytes[at] ^= 1;
             fs::write(&path, bytes).expect("a write");
         }

@@ -12,11 +12,13 @@ use quorate_local::{Builder, Machine, Membership, Process, program, ready, scrat
 /// The limit for everything that should happen. It is long, because tests share busy machines.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often to check a condition. Each check starts a process.
-const CHECK_EVERY: Duration = Duration::from_millis(20);
+/// The pauses between the checks of a condition. Each check starts a process, so they grow with the wait.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// Small files and caches, so that a test needs little disk space and memory.
-const SMALL: &str = "[log]\nsegment_mb = 16\ncache_mb = 16\n\n[state]\nmemtable_mb = 8\n";
+const SMALL: &str =
+    "[log]\nsegment_mb = 16\ncache_mb = 16\n\n[disk]\nreserve_mb = 1\n\n[state]\nmemtable_mb = 8\n";
 
 /// The id of every cluster.
 const ID: &str = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10";
@@ -416,14 +418,15 @@ impl Cluster {
     /// Waits until a condition holds.
     #[track_caller]
     pub fn wait(&self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
-        let end = Instant::now() + TIMEOUT;
+        let began = Instant::now();
         while !holds(self) {
+            let waited = began.elapsed();
             assert!(
-                Instant::now() < end,
+                waited < TIMEOUT,
                 "{what}: not within {TIMEOUT:?}\n{}",
                 ready::last_lines(&self.nodes)
             );
-            std::thread::sleep(CHECK_EVERY);
+            std::thread::sleep((waited / 5).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
         }
     }
 }

@@ -70,7 +70,7 @@ fn damage_text(files: &[PathBuf], text: &str) -> bool {
     for path in files {
         // A running node may just have removed the file.
         let bytes = fs::read(path).unwrap_or_default();
-        if let Some(at) = bytes.windows(text.len()).position(|there| there == text.as_bytes())
+        if let Some(at) = memchr::memmem::find(&bytes, text.as_bytes())
             && let Ok(file) = File::options().write(true).open(path)
         {
             file.write_all_at(b"?", at as u64).expect("a write");

@@ -75,7 +75,7 @@ fn a_record_without_an_intact_copy_stops_only_the_backup_of_its_group() {
     for entry in fs::read_dir(cluster.path(&format!("node1/groups/{group}/state-1"))).unwrap() {
         let path = entry.unwrap().path();
         let mut bytes = fs::read(&path).unwrap();
-        if let Some(at) = bytes.windows(7).position(|there| there == b"markerx") {
+        if let Some(at) = memchr::memmem::find(&bytes, b"markerx") {
             bytes[at] = b'?';
             fs::write(&path, bytes).unwrap();
         }

@@ -45,7 +45,7 @@ fn destroy_a_key(scene: &Scene, n: usize) {
     let text = marker(20);
     for path in scene.state_files(n, "sst") {
         let mut bytes = fs::read(&path).expect("a table file");
-        if let Some(at) = bytes.windows(text.len()).position(|there| there == text.as_bytes()) {
+        if let Some(at) = memchr::memmem::find(&bytes, text.as_bytes()) {
             bytes[at..at + TABLE.record_bytes + 200].fill(0);
             fs::write(path, bytes).expect("a write");
         }
