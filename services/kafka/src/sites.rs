@@ -90,6 +90,12 @@ impl Reports {
         has_left_origin && !covered.any(|pattern| patterns::matches(pattern, topic))
     }
 
+    /// Whether a link of this name connects two of the sites.
+    fn has_link(&self, name: &str) -> bool {
+        let mut links = self.0.iter().flatten().flat_map(|who| &who.links);
+        links.any(|link| link.name == name && self.site_of(&link.peer_cluster_id).is_some())
+    }
+
     /// Whether another site has taken over the topic from `site`, which may not know that.
     fn is_superseded(&self, site: usize, topic: &str) -> bool {
         let covers =
@@ -206,6 +212,11 @@ impl Sites {
         self.are_several() && self.reports.lock().is_left_at_origin(topic)
     }
 
+    /// Whether a link of this name connects two of the sites, so that one of them writes its logs.
+    pub fn has_link(&self, name: &str) -> bool {
+        self.are_several() && self.reports.lock().has_link(name)
+    }
+
     /// Waits until a caller's `client` has learned of any promotion that concerns the topic. A client
     /// asks the sites only once a second, and the old site accepts changes until a runner reaches it.
     ///
@@ -315,6 +326,7 @@ mod tests {
             let peer_cluster_id = vec![1 - site].into();
             let patterns = vec!["linked.*".to_owned()];
             let link = LinkStatus {
+                name: "dr".to_owned(),
                 role: role.into(),
                 term,
                 peer_cluster_id,
@@ -355,6 +367,17 @@ mod tests {
         assert_eq!(superseded(promoted, "outside"), [false, false]);
         assert_eq!(superseded([Some((Copy, 2)), Some((Copy, 1))], "linked.a"), [false, false]);
         assert_eq!(superseded([Some((Source, 1)), None], "linked.a"), [false, false]);
+    }
+
+    #[test]
+    fn a_link_counts_only_if_its_peer_is_one_of_the_sites() {
+        let mut reports = reports([Some((Copy, 2)), Some((Source, 2))]);
+        assert!(reports.has_link("dr"));
+        assert!(!reports.has_link("other"));
+        for link in reports.0.iter_mut().flatten().flat_map(|who| &mut who.links) {
+            link.peer_cluster_id = vec![7].into();
+        }
+        assert!(!reports.has_link("dr"));
     }
 
     #[test]

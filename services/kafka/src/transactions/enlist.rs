@@ -170,6 +170,11 @@ async fn find(call: &Call, topic: &str, index: i32) -> Result<LogInfo, Refusal> 
     check_permitted(call, &partition.log, Action::Append)?;
     let client = call.caller.client.with_timeout(CALL_TIMEOUT);
     let (log, _) = client.describe_log(&partition.log, &Consistency::linearizable()).await?;
+    // The caller's client learns of a switch only after its next call, so this one has reached the old site.
+    if !log.mirror.is_empty() && call.gateway.sites.has_link(&log.mirror) {
+        let message = format!("{} is moving to another site; try again", log.name);
+        return Err(Refusal::new(ResponseError::CoordinatorNotAvailable, message));
+    }
     if let Some(why) = why_refuses(&log) {
         let message = format!("a transaction can't write to {}, because {why}", log.name);
         return Err(Refusal::new(ResponseError::PolicyViolation, message));
