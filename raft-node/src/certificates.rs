@@ -4,14 +4,13 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Weak},
-    thread,
     time::Duration,
 };
 
 use quorate_tls::{
     UnixTime,
     identity::Identity,
-    material::{Files, Material, NEEDS_BOTH_USAGES, Unusable, date},
+    material::{Files, Material, NEEDS_BOTH_USAGES, date},
     renewal::{Found, Job, Renewal},
     session::{Callers, Oldest},
 };
@@ -34,9 +33,6 @@ use crate::{
 
 /// Time between checks of the files.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
-
-/// How long a starting node waits for a renewal to replace its second file.
-const REPLACING_TAKES: Duration = Duration::from_secs(1);
 
 /// A certificate that is valid for less than this is mentioned in the log.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
@@ -106,9 +102,7 @@ pub(crate) fn open(config: &Config) -> Result<Security, Fatal> {
     let unusable = |why: String| Fatal::new(ExitCode::Config, format!("[tls]: {why}"));
     finish_replacing(&files, config.node_id)
         .map_err(|why| unusable(format!("{}: {why}", certificate.display())))?;
-    // The node serves nothing yet, so blocking this thread delays nobody.
-    let pause = || thread::sleep(REPLACING_TAKES);
-    let material = read_at_start(files, pause).map_err(|why| unusable(why.to_string()))?;
+    let material = Renewal::open_peer(files, GRACE).map_err(|why| unusable(why.to_string()))?;
     let job = job(config);
     if let Some(own) = &material.current().own
         && let Some(why) = job(own)
@@ -140,15 +134,6 @@ pub(crate) fn open(config: &Config) -> Result<Security, Fatal> {
         // Probes and scrapers have no certificates.
         http: port(Callers::Anyone),
         dialer: Dialer::secure(material, config.cluster_id, oldest),
-    })
-}
-
-/// Reads the files, and once more after a pause if they can't be used. A renewal replaces the key and then the
-/// certificate, and a node that exits because it has started in between would not be restarted.
-fn read_at_start(files: Files, pause: impl FnOnce()) -> Result<Renewal, Unusable> {
-    Renewal::open_peer(files.clone(), GRACE).or_else(|_| {
-        pause();
-        Renewal::open_peer(files, GRACE)
     })
 }
 
@@ -282,40 +267,5 @@ async fn renew(material: Weak<Renewal>, file: PathBuf, mut hang_ups: Signal) {
 async fn without(mut hang_ups: Signal) {
     while hang_ups.recv().await.is_some() {
         tracing::info!("SIGHUP: this node has no certificates to reload");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_tls::authority::{Authority, Wanted};
-    use uuid::Uuid;
-
-    use super::*;
-
-    #[test]
-    fn a_node_that_starts_during_a_renewal_waits_for_the_second_file() {
-        let cluster = Uuid::from_u128(1);
-        let authority = Authority::create(cluster, 9).unwrap();
-        let issue = || {
-            let identity = Identity::Node { cluster, id: 1 };
-            let wanted = Wanted { identity, addresses: vec!["127.0.0.1".to_owned()], days: 9 };
-            Authority::open(&authority).unwrap().issue(&wanted).unwrap()
-        };
-        let old = issue();
-        let new = issue();
-        let dir = tempfile::tempdir().unwrap();
-        let [ca, certificate, key] = ["ca.pem", "node.pem", "node.key"].map(|f| dir.path().join(f));
-        fs::write(&ca, &authority.certificate).unwrap();
-        fs::write(&certificate, old.certificate).unwrap();
-        fs::write(&key, new.key).unwrap();
-        let own = Some((certificate.clone(), key));
-        let files = Files { own, authorities: ca, ..Files::default() };
-
-        let refused = read_at_start(files.clone(), || ()).err().expect("nobody has completed it");
-        assert!(refused.problem.contains("not the key of the certificate"), "{refused}");
-
-        let complete = || fs::write(&certificate, new.certificate).unwrap();
-        read_at_start(files.clone(), complete).expect("the second file has arrived");
-        read_at_start(files, || panic!("usable files need no pause")).expect("both are new");
     }
 }

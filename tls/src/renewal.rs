@@ -1,10 +1,12 @@
 //! Certificates are renewed while the program runs.
 
 use std::{
+    fs,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
     },
+    thread,
     time::Duration,
 };
 
@@ -17,6 +19,12 @@ use crate::{
     material::{Contents, Files, Material, Own, Unusable},
     trust::Usage,
 };
+
+/// How long a program that starts waits for a renewal to replace its second file.
+const REPLACING_TAKES: Duration = Duration::from_secs(1);
+
+/// A key that was written longer ago than this is not part of a renewal in progress.
+const NEW_KEY_AGE: Duration = Duration::from_secs(10);
 
 /// Why a certificate can't do this program's job, if so.
 pub type Job = Box<dyn Fn(&Own) -> Option<String> + Send + Sync>;
@@ -45,7 +53,7 @@ pub enum Found {
 }
 
 impl Renewal {
-    /// Reads the files for the first time.
+    /// Reads the files for the first time. If they are being renewed, this blocks for a second.
     ///
     /// # Errors
     /// One that can't be used.
@@ -59,7 +67,7 @@ impl Renewal {
     /// # Errors
     /// As [`Self::open`].
     pub fn open_peer(files: Files, grace: Duration) -> Result<Self, Unusable> {
-        let first = Material::of(&files, &Contents::read(&files)?, UnixTime::now(), grace)?;
+        let first = read_at_start(&files, grace, || thread::sleep(REPLACING_TAKES))?;
         let (current, job) = (RwLock::new(Arc::new(first)), Box::new(|_: &Own| None));
         Ok(Self { files, job, current, changes: AtomicU64::new(0), refused: Mutex::default() })
     }
@@ -123,6 +131,30 @@ impl Renewal {
     }
 }
 
+/// Reads the files, and once more after a pause if they can't be used and the key is new. A renewal replaces the key
+/// and then the certificate, and a service that exits because it has started in between would not be restarted.
+fn read_at_start(
+    files: &Files,
+    grace: Duration,
+    pause: impl FnOnce(),
+) -> Result<Material, Unusable> {
+    let read = || Material::of(files, &Contents::read(files)?, UnixTime::now(), grace);
+    match read() {
+        Err(_) if has_new_key(files) => {
+            pause();
+            read()
+        }
+        first => first,
+    }
+}
+
+fn has_new_key(files: &Files) -> bool {
+    let Some((_, key)) = &files.own else { return false };
+    let Ok(written) = fs::metadata(key).and_then(|found| found.modified()) else { return false };
+    // The clock of a file server may be ahead.
+    written.elapsed().unwrap_or_default() < NEW_KEY_AGE
+}
+
 /// Notices when the certificate at the other end of an open connection is revoked.
 pub struct Revocation {
     renewal: Arc<Renewal>,
@@ -153,5 +185,51 @@ impl Revocation {
             self.checked = changes;
         }
         is_revoked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{
+        authority::{Authority, Wanted},
+        identity::Identity,
+    };
+
+    #[test]
+    fn a_program_that_starts_during_a_renewal_waits_for_the_second_file() {
+        let cluster = Uuid::from_u128(1);
+        let authority = Authority::create(cluster, 9).unwrap();
+        let issue = || {
+            let identity = Identity::Node { cluster, id: 1 };
+            let wanted = Wanted { identity, addresses: vec!["127.0.0.1".to_owned()], days: 9 };
+            Authority::open(&authority).unwrap().issue(&wanted).unwrap()
+        };
+        let old = issue();
+        let new = issue();
+        let dir = tempfile::tempdir().unwrap();
+        let [ca, certificate, key] = ["ca.pem", "node.pem", "node.key"].map(|f| dir.path().join(f));
+        fs::write(&ca, &authority.certificate).unwrap();
+        fs::write(&certificate, &old.certificate).unwrap();
+        fs::write(&key, new.key).unwrap();
+        let own = Some((certificate.clone(), key.clone()));
+        let files = Files { own, authorities: ca, ..Files::default() };
+        let read = |pause: &dyn Fn()| read_at_start(&files, Duration::ZERO, pause);
+
+        let refused = read(&|| ()).expect_err("nobody has completed it");
+        assert!(refused.problem.contains("not the key of the certificate"), "{refused}");
+
+        let complete = || fs::write(&certificate, &new.certificate).unwrap();
+        read(&complete).expect("the second file has arrived");
+        read(&|| panic!("usable files need no pause")).expect("both are new");
+
+        fs::write(&certificate, old.certificate).unwrap();
+        let earlier = SystemTime::now() - NEW_KEY_AGE;
+        fs::File::open(&key).unwrap().set_modified(earlier).unwrap();
+        read(&|| panic!("an old key is refused at once")).expect_err("it is the wrong key");
     }
 }
