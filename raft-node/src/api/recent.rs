@@ -27,7 +27,7 @@ use crate::{
 /// recently changed and the first by name.
 const LOGS: usize = 1000;
 
-/// Cursors of a log that are counted.
+/// Cursors of a log that are counted. Any further ones are examined as part of [`MEASURED_CURSORS`].
 const CURSORS: usize = 100;
 
 /// Cursors whose lag one call measures, over all groups. Each takes a few lookups in the state.
@@ -76,9 +76,12 @@ fn leader_change(change: LeaderChange) -> wire::LeaderChange {
 struct Examined {
     log: LogInfo,
     cursors: Vec<CursorDescription>,
+    /// It may have more cursors.
+    is_truncated: bool,
 }
 
-fn logs_of(group: &Group) -> Result<Vec<Examined>, ApiError> {
+/// The logs share `spare_cursors` for those after their first [`CURSORS`].
+fn logs_of(group: &Group, mut spare_cursors: usize) -> Result<Vec<Examined>, ApiError> {
     let view = group.view()?;
     let listed = view.list("", None, LOGS)?;
     let changed =
@@ -93,8 +96,11 @@ fn logs_of(group: &Group) -> Result<Vec<Examined>, ApiError> {
             let Some(stored) = view.log(&log.name)? else { continue };
             log = view.with_attributes(stored)?;
         }
-        let cursors = view.cursors(&log, None, CURSORS)?;
-        examined.push(Examined { log: logs::info(group.id, &log), cursors });
+        let limit = CURSORS + spare_cursors;
+        let cursors = view.cursors(&log, None, limit)?;
+        let is_truncated = cursors.len() == limit;
+        spare_cursors -= cursors.len().saturating_sub(CURSORS);
+        examined.push(Examined { log: logs::info(group.id, &log), cursors, is_truncated });
     }
     Ok(examined)
 }
@@ -126,16 +132,18 @@ impl Admin {
             cursors.push(self.group_cursors(caller, group.clone(), limit).await?);
             let idle_ms = self.context.access.wall_ms().saturating_sub(group.view()?.log_time().0);
             let mut shares = Shares::new(limit);
-            for Examined { log, cursors } in runtime::blocking(move || logs_of(&group)).await? {
+            let examined = runtime::blocking(move || logs_of(&group, limit)).await?;
+            for Examined { log, cursors, is_truncated } in examined {
                 if !self.context.access.may_see(&self.context, caller, &log.name)? {
                     continue;
                 }
-                shares.add(&log, &cursors, cursors.len() == CURSORS);
+                shares.add(&log, &cursors, is_truncated);
                 if log.name == GATEWAYS_LOG {
                     kafka_gateways.extend(gateways(&cursors, idle_ms));
                 }
                 let log = Some(LogInfo { attributes: None, ..log });
-                activity.push(wire::LogActivity { log, cursors: cursors.len() as u32 });
+                let cursors = cursors.len().min(CURSORS) as u32;
+                activity.push(wire::LogActivity { log, cursors });
             }
             topics.extend(shares.finish());
         }

@@ -53,3 +53,19 @@ fn a_gateway_that_was_shut_down_leaves_the_page_until_it_returns() {
     drop(gateway);
     wait_for("a crash is shown again", listed(false));
 }
+
+#[test]
+fn the_page_shows_the_lag_of_a_topic_with_many_consumer_groups() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&["topic", "create", "orders", "--partitions", "1"]);
+    assert!(cluster.quorate_with(&["append", "orders"], b"a\nb\nc\n").status.success());
+    for n in 0..110 {
+        cluster.ok(&["cursor", "move", "orders", &format!("group-{n}"), "--to", "end"]);
+    }
+    // By its name, the slowest one is the last.
+    cluster.ok(&["cursor", "move", "orders", "slow", "--to", "1"]);
+    cluster.wait("the page shows the slowest consumer", |cluster| {
+        let slowest = &page(cluster, 1)["topics"]["top"][0]["consumers"][0];
+        *slowest == json!({"cursor": "slow", "behind_records": 2})
+    });
+}
