@@ -23,7 +23,11 @@ use crate::{
         group::{Group, Role},
         state_machine::RefusedCopy,
     },
-    repair::{findings::Subject, scrub::Scrub},
+    repair::{
+        findings::Subject,
+        preload::{self, Evicted},
+        scrub::Scrub,
+    },
     runtime::{self, Edge, Instant, Task},
 };
 
@@ -43,8 +47,9 @@ const PURGE_REQUESTS: u32 = 3;
 /// As the target of a hand-over: the voter with most of the Raft log.
 const ANY_VOTER: NodeId = 0;
 
-/// Starts the scrub and these steps.
-pub(super) fn start(parts: &RunningNode, edge: &Edge) -> [Task<()>; 2] {
+/// Starts the scrub, the preloading of the rows that it evicts, and these steps.
+pub(super) fn start(parts: &RunningNode, edge: &Edge) -> [Task<()>; 3] {
+    let evicted = Evicted::default();
     let scrub = Scrub {
         settings: parts.config.scrub,
         data_dir: parts.config.data_dir.clone(),
@@ -52,7 +57,9 @@ pub(super) fn start(parts: &RunningNode, edge: &Edge) -> [Task<()>; 2] {
         replicas: parts.context.replicas.clone(),
         log: parts.log_store.clone(),
         reserve: parts.context.disk.reserve.clone(),
+        evicted: evicted.clone(),
     };
+    let preload = preload::run(parts.context.replicas.clone(), evicted);
     let steps = Steps {
         context: parts.context.clone(),
         log: parts.log_store.clone(),
@@ -61,7 +68,7 @@ pub(super) fn start(parts: &RunningNode, edge: &Edge) -> [Task<()>; 2] {
         handed_over: BTreeMap::new(),
         purge_requests: BTreeMap::new(),
     };
-    [edge.spawn(scrub.run()), edge.spawn(steps.run())]
+    [edge.spawn(scrub.run()), edge.spawn(preload), edge.spawn(steps.run())]
 }
 
 struct Steps {

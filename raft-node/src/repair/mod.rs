@@ -1,6 +1,7 @@
 //! Finds damaged data on this node, and repairs it from other copies (docs/adr/0028).
 //!
 //! - `scrub`: reads everything back in the background.
+//! - `preload`: loads tables' rows into the page cache, from which the scrub evicts them.
 //! - `findings`: what was found and repaired, for alarms, metrics and the status.
 //! - `repairer`: a replica's task, which takes reports of damage and replaces batches.
 //! - `replacement`: makes a whole new state, if replacing batches is not enough.
@@ -15,6 +16,7 @@
 
 pub mod findings;
 mod patching;
+pub mod preload;
 mod reads;
 pub mod remaining;
 mod repairer;

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Repair, RepairError,
     findings::{History, Subject},
+    preload::Evicted,
 };
 use crate::{
     config,
@@ -78,6 +79,7 @@ pub struct Scrub {
     pub replicas: Arc<Replicas>,
     pub log: LogStore,
     pub reserve: Arc<Reserve>,
+    pub evicted: Evicted,
 }
 
 struct Scrubbing {
@@ -182,7 +184,9 @@ impl Scrubbing {
         let group = state.replica().group;
         let store = Arc::downgrade(&state.store());
         if position == CheckPosition::Start {
-            runtime::in_place(|| inspection::evict(state.store().path()))?;
+            let dir = state.store().path().to_owned();
+            runtime::in_place(|| inspection::evict(&dir))?;
+            self.scrub.evicted.add(&dir);
         }
         let disk = match runtime::in_place(|| inspection::of(&state)) {
             Err(error) if error.is_damage() => {

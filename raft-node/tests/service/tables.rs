@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::table::TableOptions;
 use quorate_local::until;
 use quorate_proto::{
-    admin::v1::BatchDigestsRequest,
+    admin::v1::{BatchDigestsRequest, TriggerSnapshotRequest},
     v1::{
         AppendConditions, AppendPart, AppendRequest, CreateLogRequest, ErrorKind, GetKeysRequest,
         KeyCondition, KeyFilter, ReadFrom, Record, Row, ScanTableRequest, TailRequest,
@@ -14,7 +14,7 @@ use quorate_proto::{
 };
 
 use super::{
-    Logs,
+    Logs, append,
     cluster::{Cluster, TIMEOUT},
     create, refused, splits,
 };
@@ -201,4 +201,32 @@ async fn deadlines_move_with_a_split_and_metrics_count_the_rows() {
         if wanted.iter().all(|line| found.contains(line)) { Ok(()) } else { Err(found.join("\n")) }
     };
     until(TIMEOUT, one_row_is_left).await.expect("two rows expire");
+}
+
+#[tokio::test]
+async fn files_with_rows_are_preloaded_after_a_flush_and_after_each_pass_of_the_scrub() {
+    let settings = r#"
+        scrub.interval_s = 2
+        log_output.level = "info,quorate_raft_node::repair::preload=debug"
+    "#;
+    let (cluster, mut logs) = table(1, settings).await;
+    let flush = async || {
+        let request = TriggerSnapshotRequest { group: 0 };
+        cluster.admin(0).trigger_snapshot(request).await.expect("a snapshot");
+    };
+    create(&mut logs, "plain").await;
+    append(&mut logs, "plain", &["a record"]).await;
+    flush().await;
+    logs.append(put([("key".to_owned(), b"value".to_vec())], vec![])).await.expect("a put");
+    flush().await;
+
+    let loaded_twice = async || {
+        let log = cluster.log(0);
+        let lines = log.lines().filter(|line| line.contains("preloaded a file with rows"));
+        let files = lines.filter_map(|line| line.split(' ').find(|word| word.starts_with("file=")));
+        let files: Vec<String> = files.map(str::to_owned).collect();
+        if files.len() >= 2 { Ok(files) } else { Err(format!("{files:?}")) }
+    };
+    let files = until(TIMEOUT, loaded_twice).await.expect("the scrub's eviction is made up for");
+    assert_eq!(files[0], files[1], "the file without rows is left alone");
 }

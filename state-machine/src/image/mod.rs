@@ -321,6 +321,22 @@ impl Store {
         0
     }
 
+    /// Always 0, because there are no [`Self::row_files`].
+    ///
+    /// # Errors
+    /// None here.
+    pub fn files_version(&self) -> Result<u64, StoreError> {
+        Ok(0)
+    }
+
+    /// There are none, because all rows are in memory.
+    ///
+    /// # Errors
+    /// None here.
+    pub fn row_files(&self) -> Result<Vec<crate::store::RowFile>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// Does nothing: the next image doesn't contain what was deleted.
     ///
     /// # Errors

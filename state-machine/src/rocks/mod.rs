@@ -14,6 +14,7 @@ mod options;
 mod reclaim;
 mod repair;
 mod replaced_rows;
+mod row_files;
 mod segments;
 mod space;
 #[cfg(test)]

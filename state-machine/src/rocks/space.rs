@@ -164,7 +164,7 @@ impl Store {
         Ok((garbage, self.number("rocksdb.live-blob-file-size")?))
     }
 
-    fn number(&self, property: &str) -> Result<u64, StoreError> {
+    pub(super) fn number(&self, property: &str) -> Result<u64, StoreError> {
         Ok(self.db.property_int_value(property).map_err(error::rocks(&self.dir))?.unwrap_or(0))
     }
 

@@ -49,3 +49,10 @@ pub struct Obstacles {
     /// The segment that the Raft log still writes to, if most of its batches are deleted.
     pub unsealed: Option<u64>,
 }
+
+/// A file of a store that has rows of tables. It never changes, but a compaction may remove it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowFile {
+    pub path: std::path::PathBuf,
+    pub bytes: u64,
+}
