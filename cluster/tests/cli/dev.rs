@@ -18,6 +18,8 @@ use self::sandbox::{QUORATE, Sandbox, entries};
 use crate::{
     cluster::text,
     kafka::{harness::Connection, transactions::client::Producer},
+    moved_clock::Clock,
+    outage::days_ahead,
 };
 
 fn http_get(url: &str, path: &str) -> String {
@@ -218,4 +220,20 @@ fn a_server_that_exits_is_named_and_stops_the_rest() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert!(text(&output.stderr).contains("its last output: Usage: quorate"), "{output:?}");
     sandbox.wait_until_clean();
+}
+
+#[test]
+fn records_get_the_right_time_after_a_kept_directory_was_unused_for_days() {
+    let Some(clock) = Clock::new() else {
+        return quorate_local::skip("faketime", "libfaketime is not installed (Debian: faketime)");
+    };
+    let sandbox = Sandbox::new();
+    let script = "echo a | $Q append l --create >&2 && $Q read l --last 1 --format json";
+    for day in [0, 3] {
+        clock.set(day);
+        let mut command = sandbox.command(&["--dir", "data", "--", "sh", "-c", script]);
+        let output = command.envs(clock.variables()).output().expect("it runs");
+        assert!(output.status.success(), "{}", text(&output.stderr));
+        assert_eq!(days_ahead(&text(&output.stdout)), day);
+    }
 }

@@ -142,6 +142,7 @@ impl Node {
             pack_batches: !id.is_multiple_of(3),
             read_floor: ReadLevel::Eventual,
             hold_format_levels: false,
+            max_clock_jump: Duration::from_millis(quorate_state_machine::clock::GRANT_MS),
             peer_options: peer_options(),
             // As in the server's default configuration.
             access: AccessSettings {

@@ -35,7 +35,8 @@ impl Timestamps {
             group = group.0,
             "new records get timestamps that are {} before this node's clock, so reads that start at a \
              time can miss them. After an outage, the group's clock catches up in about {}; without \
-             one, check whether this node's clock is ahead",
+             one, check whether this node's clock is ahead. The setting state.max_clock_jump_s can \
+             prevent this after a later outage",
             rounded(lag_ms),
             rounded(lag_ms.saturating_mul(10))
         );

@@ -218,6 +218,11 @@ pub const KEYS: &[Key] = &[
         "time between comparisons of the replicas' states; 0: never",
     ),
     optional(
+        "state.max_clock_jump_s",
+        number(600, 315_360_000, "s"),
+        "how far this node may move a group's clock when it becomes the leader, to make up for an outage; if its wall clock is ahead, records and leases can expire that much too early",
+    ),
+    optional(
         "limits.inflight_mb",
         number(5, 65_536, "MiB"),
         "total size of appends in flight; further appends are refused",

@@ -258,6 +258,8 @@ pub struct State {
     /// Time between comparisons of the replicas' digests, seconds; 0: never. A replica that differs
     /// from a majority stops.
     pub compare_interval_s: u64,
+    /// How far this node may move a group's clock forward when it becomes the leader, seconds.
+    pub max_clock_jump_s: u64,
 }
 
 impl Default for State {
@@ -269,6 +271,7 @@ impl Default for State {
             pack_batches: true,
             flush_interval_s: 10,
             compare_interval_s: 60,
+            max_clock_jump_s: quorate_state_machine::clock::GRANT_MS / 1000,
         }
     }
 }

@@ -109,6 +109,8 @@ pub struct Settings {
     pub inflight_bytes: usize,
     /// Whether a leader packs the batches that arrive plain.
     pub pack_batches: bool,
+    /// How far this node may move a group's clock when it becomes the leader.
+    pub max_clock_jump: Duration,
     /// The level that no read goes below.
     pub read_floor: ReadLevel,
     /// Whether this node keeps the format levels of its groups as they are.

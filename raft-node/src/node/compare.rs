@@ -132,15 +132,19 @@ async fn round(context: &Context, known: &mut Nodes) -> Option<Difference> {
         else {
             continue;
         };
-        if nodes.len() < 3 || !nodes.iter().any(|node| node.id == me) {
-            // If two replicas differ, nothing shows which one is right.
+        if !nodes.iter().any(|node| node.id == me) {
             continue;
         }
         let group = id.0;
+        // The marker also moves an idle group's clock, which would otherwise be late after the next election.
         let Some(log_index) = mark(context, &nodes, group).await else {
             tracing::debug!(group, "not compared this time: no leader replicated a marker");
             continue;
         };
+        if nodes.len() < 3 {
+            // If two replicas differ, nothing shows which one is right.
+            continue;
+        }
         let answers = nodes
             .iter()
             .map(|node| async move { (node.id, digest_of(node, context, group, log_index).await) });

@@ -174,7 +174,9 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let indexer =
             ReadIndexer::start(group.clone(), group.leader_lease(), metrics.clone(), edge);
         let freshness = self.freshness.add(group.clone(), indexer.clone());
-        let proposer = Proposer::start(group.clone(), clock.clone(), metrics.clone(), edge);
+        let max_jump = settings.max_clock_jump;
+        let proposer =
+            Proposer::start(group.clone(), clock.clone(), max_jump, metrics.clone(), edge);
         let replica = Replica::new(proposer, Reader::new(group, indexer, freshness), contact);
         replica.own(tasks);
         replica.own(repairer);

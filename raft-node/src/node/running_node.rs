@@ -322,6 +322,7 @@ pub(super) fn settings(
         tail_cache_bytes: config.reads.cache_bytes() as usize,
         inflight_bytes: config.limits.inflight_bytes() as usize,
         pack_batches: config.state.pack_batches,
+        max_clock_jump: Duration::from_secs(config.state.max_clock_jump_s),
         read_floor: config.reads.floor(),
         hold_format_levels: config.upgrade.hold,
         peer_options,

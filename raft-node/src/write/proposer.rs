@@ -15,19 +15,18 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
-    clock::Tenure,
     command::Command,
     entry::EntryBuilder,
     level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, TARGET_ENTRY_BYTES},
     outcome::Outcome,
-    types::{Term, TimestampMs},
+    types::TimestampMs,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::admission::Permit;
+use super::{admission::Permit, tenure::InTerm};
 use crate::{
-    clock::{BootInstant, Clock},
+    clock::Clock,
     observe::Metrics,
     raft::group::{Group, WriteFailure},
     runtime::{self, Edge},
@@ -71,9 +70,15 @@ pub struct Proposer {
 impl Proposer {
     /// Starts the task. It ends when the last handle is dropped.
     #[must_use]
-    pub fn start(group: Group, clock: Arc<dyn Clock>, metrics: Arc<Metrics>, edge: &Edge) -> Self {
+    pub fn start(
+        group: Group,
+        clock: Arc<dyn Clock>,
+        max_clock_jump: Duration,
+        metrics: Arc<Metrics>,
+        edge: &Edge,
+    ) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
-        edge.spawn(run(group, clock, metrics, edge.clone(), waiting));
+        edge.spawn(run(group, clock, max_clock_jump, metrics, edge.clone(), waiting));
         Self { queue }
     }
 
@@ -98,29 +103,10 @@ impl Proposer {
     }
 }
 
-/// How long this node has been in its term.
-struct InTerm {
-    term: Term,
-    since: BootInstant,
-}
-
-impl InTerm {
-    fn now(group: &Group, clock: &dyn Clock) -> Self {
-        Self { term: group.term(), since: clock.boot() }
-    }
-
-    /// How long it has led, if it leads. If it doesn't, no entry of this term is its own.
-    fn tenure(&mut self, group: &Group, clock: &dyn Clock) -> Tenure {
-        if group.term() != self.term {
-            *self = Self::now(group, clock);
-        }
-        Tenure { term: self.term, ms: clock.boot().since(self.since).as_millis() as u64 }
-    }
-}
-
 async fn run(
     group: Group,
     clock: Arc<dyn Clock>,
+    max_clock_jump: Duration,
     metrics: Arc<Metrics>,
     edge: Edge,
     mut waiting: mpsc::UnboundedReceiver<Waiting>,
@@ -128,14 +114,14 @@ async fn run(
     let in_flight = Arc::new(Semaphore::new(MAX_ENTRIES_IN_FLIGHT));
     // Taken from the queue, and not in an entry yet.
     let mut taken: VecDeque<Waiting> = VecDeque::new();
-    let mut in_term = InTerm::now(&group, &*clock);
+    let mut in_term = InTerm::now(&group, &*clock, max_clock_jump);
     loop {
         if taken.is_empty() {
             match runtime::timeout(TERM_CHECK, waiting.recv()).await {
                 Ok(Some(first)) => taken.push_back(first),
                 Ok(None) => return,
                 Err(_) => {
-                    in_term.tenure(&group, &*clock);
+                    in_term.check(&group, &*clock);
                     continue;
                 }
             }
@@ -144,6 +130,7 @@ async fn run(
         // The entry grows while this waits, because the queue is drained afterwards.
         let slot = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
         group.suspicion().hold().await;
+        in_term.wait_for_state(&group, &*clock).await;
         runtime::gather(|| waiting.len()).await;
         let tenure = in_term.tenure(&group, &*clock);
         let mut entry = match group.state().level() >= FormatLevel::PRODUCERS {

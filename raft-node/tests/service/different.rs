@@ -63,3 +63,11 @@ async fn a_replica_that_differs_goes_and_stays_out() {
     assert_eq!(values, ["before", "after"]);
     assert!((0..3).filter(|n| *n != odd).all(|n| cluster.is_running(n)));
 }
+
+#[tokio::test]
+async fn a_single_idle_node_also_writes_markers_so_that_its_clock_keeps_up() {
+    let cluster = Cluster::start(1, "state.compare_interval_s = 1").await;
+    create(&mut cluster.logs(cluster.leader().await), "a").await;
+    let before = cluster.applied(0).await;
+    cluster.wait_for(0, "has applied two markers", |group| group.applied_index >= before + 2).await;
+}

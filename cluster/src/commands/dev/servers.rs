@@ -16,7 +16,8 @@ use super::{
 };
 use crate::args::DevArgs;
 
-/// These settings save disk space and memory. None of them weakens a guarantee.
+/// These settings save disk space and memory. The nodes also trust the machine's clock, because a kept
+/// directory is often unused for days.
 pub const SETTINGS: &str = "
 [log]
 segment_mb = 16
@@ -24,6 +25,7 @@ retain_mb = 32
 
 [state]
 memtable_mb = 16
+max_clock_jump_s = 315360000
 
 [disk]
 reserve_mb = 0

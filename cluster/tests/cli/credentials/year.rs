@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::Write as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Stdio},
 };
 
@@ -11,55 +11,15 @@ use quorate_local::Process;
 use serde_json::Value;
 
 use super::{CLUSTER_ID, Certificate, alarms, path, run};
-use crate::cluster::{Cluster, Guard};
+use crate::{
+    cluster::{Cluster, Guard},
+    moved_clock::Clock,
+};
 
 const WEEK: u64 = 7;
 
 /// The days to which the clock is set. Each expiry has one two to three weeks before it, and one after it.
 const DAYS: [u64; 12] = [0, 63, 70, 140, 182, 210, 245, 280, 343, 350, 357, 371];
-
-/// The clock of the programs that have its variables.
-struct Clock {
-    offset: PathBuf,
-    libraries: String,
-    /// The cluster's directory may not allow executable files.
-    _dir: tempfile::TempDir,
-}
-
-impl Clock {
-    /// `None` without libfaketime.
-    fn new() -> Option<Self> {
-        let folders = fs::read_dir("/usr/lib").ok()?.flatten();
-        let mut places = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
-        let faketime = places.find(|library| library.exists())?;
-        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-        let source =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../jepsen/src/world/preload/clock.c");
-        let first = dir.path().join("clock.so");
-        let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", "-o"]).args([&first, &source]).arg("-ldl");
-        assert!(compiler.status().expect("a C compiler").success());
-        let libraries = format!("{}:{}", first.display(), faketime.display());
-        let clock = Self { offset: dir.path().join("offset"), libraries, _dir: dir };
-        clock.set(0);
-        Some(clock)
-    }
-
-    fn set(&self, day: u64) {
-        let new = self.offset.with_extension("new");
-        fs::write(&new, format!("+{}\n", day * 86_400)).expect("a file");
-        fs::rename(&new, &self.offset).expect("a file");
-    }
-
-    fn variables(&self) -> Vec<(&'static str, String)> {
-        vec![
-            ("LD_PRELOAD", self.libraries.clone()),
-            ("FAKETIME_TIMESTAMP_FILE", self.offset.display().to_string()),
-            ("FAKETIME_NO_CACHE", "1".to_owned()),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-        ]
-    }
-}
 
 /// `quorate append`, which keeps running.
 struct Writer {
