@@ -49,7 +49,7 @@ impl InTerm {
     /// Waits until a new leader can measure the outage, so that its first records get the right time too.
     pub(super) async fn wait_for_state(&mut self, group: &Group, clock: &dyn Clock) {
         self.check(group, clock);
-        if !self.has_to_measure() || group.role() != Role::Leader {
+        if !self.has_to_measure(group) {
             return;
         }
         let mut applied = group.state().watch_applied();
@@ -58,15 +58,15 @@ impl InTerm {
         let _reached = runtime::timeout(CATCH_UP_TIMEOUT, reached).await;
     }
 
-    fn has_to_measure(&self) -> bool {
-        self.outage_ms.is_none() && self.max_jump_ms > GRANT_MS
+    fn has_to_measure(&self, group: &Group) -> bool {
+        self.outage_ms.is_none() && self.max_jump_ms > GRANT_MS && group.role() == Role::Leader
     }
 
     /// How long it has led, if it leads. If it doesn't, no entry of this term is its own.
     pub(super) fn tenure(&mut self, group: &Group, clock: &dyn Clock) -> Tenure {
         self.check(group, clock);
         let led_ms = clock.boot().since(self.since).as_millis() as u64;
-        if self.has_to_measure() {
+        if self.has_to_measure(group) {
             self.outage_ms = self.measure_outage(group, clock, led_ms);
         }
         Tenure { term: self.term, ms: led_ms + self.outage_ms.unwrap_or(0) }
