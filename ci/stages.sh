@@ -46,7 +46,7 @@ DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
 # Earlier versions let several conditional creations of one object succeed.
 SEAWEEDFS_VERSION=4.18
 
-RELEASES=(bcff238 09aeacc 2c8b9e49)
+RELEASES=(bcff238 09aeacc 2c8b9e49 7e131284)
 WORKSPACES=(. jepsen/sim client/python)
 
 # with_programs COMMAND...: runs a script on the programs that the tests are built with.

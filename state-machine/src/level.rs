@@ -54,8 +54,10 @@ impl FormatLevel {
     pub const SPLITS: Self = Self(13);
     /// Everything that version 0.9.0 adds; `docs/reference/format-levels.md` lists it.
     pub const SAFEGUARDS: Self = Self(14);
+    /// Everything that version 0.10.0 adds; `docs/reference/format-levels.md` lists it.
+    pub const SERVICE: Self = Self(15);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::SAFEGUARDS;
+    pub const HIGHEST: Self = Self::SERVICE;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -75,6 +77,7 @@ impl FormatLevel {
             | Self::KAFKA
             | Self::SPLITS => Some("0.8.0"),
             Self::SAFEGUARDS => Some("0.9.0"),
+            Self::SERVICE => Some("0.10.0"),
             _ => None,
         }
     }
