@@ -295,6 +295,11 @@ impl Cluster {
         self.nodes[node - 1].pause().expect("it runs");
     }
 
+    /// `kill -CONT`.
+    pub fn resume_node(&self, node: usize) {
+        self.nodes[node - 1].resume().expect("it runs");
+    }
+
     /// Waits until all running nodes agree on a leader.
     pub fn leader(&self) -> usize {
         let mut found = None;

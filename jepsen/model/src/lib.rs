@@ -12,9 +12,11 @@
 //!
 //! Each [`Mistake`] is a plausible shortcut; the search must find a counterexample for each.
 //!
-//! [`chain`] extends the claim to copies at other sites. [`transactions`] is a separate model, of Kafka's transactions.
+//! [`chain`] extends the claim to copies at other sites. [`transactions`] is a separate model, of Kafka's transactions,
+//! and [`staging`] shows how their batches reach the staging log.
 
 pub mod chain;
+pub mod staging;
 pub mod transactions;
 
 use std::collections::BTreeSet;

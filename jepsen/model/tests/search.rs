@@ -3,6 +3,7 @@
 use quorate_age_model::{
     Mistake, Protocol,
     chain::{self, Chain},
+    staging::{self, Staging},
     transactions::{self, Transactions},
 };
 use stateright::{Checker, Model};
@@ -133,6 +134,48 @@ fn every_mistake_with_transactions_has_a_counterexample() {
         let found = stateright::HasDiscoveries::AnyOf([property].into());
         let search = Transactions { mistake, ..bounds }.checker().finish_when(found);
         let done = search.spawn_bfs().join();
+        let path = done.discovery(property).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
+        println!("{mistake:?}: {:?}", path.into_actions());
+    }
+}
+
+/// Three batches are in flight on one connection, and the cluster stalls twice.
+const PIPELINE: Staging = Staging {
+    mistake: staging::Mistake::None,
+    transactions: 2,
+    batches: 3,
+    connections: 1,
+    stalls: 2,
+};
+
+/// The client changes between two gateways.
+const MOVING: Staging = Staging { connections: 2, stalls: 1, ..PIPELINE };
+
+#[test]
+fn a_commit_has_all_batches_that_were_in_flight() {
+    for bounds in [PIPELINE, MOVING] {
+        let done = bounds.checker().spawn_bfs().join();
+        println!("{bounds:?}: {} states", done.unique_state_count());
+        done.assert_properties();
+        assert!(done.unique_state_count() > 1_000, "the search reached many states");
+    }
+}
+
+#[test]
+fn every_mistake_with_batches_in_flight_has_a_counterexample() {
+    use staging::Mistake as M;
+    let table = [
+        (M::BypassesLaneAndGuesses, PIPELINE, staging::COMPLETE),
+        (M::GuessesBeginning, MOVING, staging::COMPLETE),
+        (M::RefusalBypassesLane, PIPELINE, staging::RETRIABLE),
+        (M::RefusalBypassesLane, PIPELINE, staging::COMPLETE),
+        (M::SequenceSurvivesEpoch, PIPELINE, staging::COMPLETE),
+        (M::SequenceSurvivesAbort, PIPELINE, staging::RETRIABLE),
+        (M::MissingMeansZero, PIPELINE, staging::RETRIABLE),
+    ];
+    for (mistake, bounds, property) in table {
+        let found = stateright::HasDiscoveries::AnyOf([property].into());
+        let done = Staging { mistake, ..bounds }.checker().finish_when(found).spawn_bfs().join();
         let path = done.discovery(property).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
         println!("{mistake:?}: {:?}", path.into_actions());
     }

@@ -115,13 +115,15 @@ fn sequences_are_checked_by_the_log_whichever_gateway_is_asked() {
     assert_eq!(one.append("t", (id, 0, 2), &["stale"]), Err(InvalidProducerEpoch));
     assert_eq!(values(&cluster, "t"), ["a", "b", "c"]);
 
-    // These three wait for a predecessor, all at once.
+    // Each of these three lacks its predecessor.
     one.send(9, &request("t", (id, 1, 2), &["gap"]));
     one.send(9, &request("t/1", (id, 0, 1), &["second"]));
-    one.send(9, &request("t/2", (id - 2 * DAY, 0, i32::MAX - 1), &["idle", "for days"]));
+    let idle = request("t/2", (id - 2 * DAY, 0, i32::MAX - 1), &["idle", "for days"]);
+    one.send(9, &idle);
     assert_eq!(one.next_outcome(), Err(OutOfOrderSequenceNumber));
     assert_eq!(one.next_outcome(), Err(UnknownProducerId), "the first batch was lost");
-    assert_eq!(one.next_outcome(), Ok(0));
+    assert_eq!(one.next_outcome(), Err(RequestTimedOut), "another gateway may have an older batch");
+    assert_eq!(outcome(one.call(9, &idle)), Ok(0), "a retry begins with the oldest batch");
     assert_eq!(one.append("t/1", (id, 0, 0), &["first"]), Ok(0));
     assert_eq!(one.append("t/1", (id, 0, 1), &["second"]), Ok(1));
     assert_eq!(one.append("t/2", (id - 2 * DAY, 0, 0), &["wrapped"]), Ok(2));

@@ -4,6 +4,7 @@ pub mod client;
 mod faults;
 mod groups;
 mod limits;
+mod sequences;
 mod sites;
 
 use kafka_protocol::{

@@ -6,6 +6,7 @@
 //!
 //! Each call to the cluster is one step, and is assumed to be linearizable. A pause needs no step of its own: it is a
 //! step that is taken late. A record is the number of its transaction, and so is a committed offset.
+//! Staging is one step here; [`crate::staging`] models it with several batches in flight.
 //!
 //! | module | steps of |
 //! |---|---|

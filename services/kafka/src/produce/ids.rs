@@ -13,7 +13,7 @@ use quorate_client::ProducerId;
 const RANDOM_BITS: u32 = 43;
 
 /// A log remembers a producer for this long after its last append.
-const REMEMBERED_HOURS: i64 = 24;
+pub(crate) const REMEMBERED_HOURS: i64 = 24;
 
 /// With more logs than this, all spare ids are dropped. Logs forget them after a day.
 const MAX_LOGS: usize = 16_384;
@@ -50,6 +50,10 @@ pub(super) struct Sequence {
 impl Sequence {
     pub fn after(self, records: u32) -> Self {
         Self { first: self.first.wrapping_add(records) & i32::MAX as u32, ..self }
+    }
+
+    pub fn records_since(self, earlier: Self) -> u32 {
+        self.first.wrapping_sub(earlier.first) & i32::MAX as u32
     }
 }
 

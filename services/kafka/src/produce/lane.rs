@@ -13,6 +13,7 @@ use std::{
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use quorate_client::{AppendAttempt, AppendPipe, Appended, Error, ErrorKind};
 use tokio::{sync::mpsc, time::Instant};
+use uuid::Uuid;
 
 use super::window::{Job, Memory, Producer, Step, Window};
 use crate::{
@@ -26,11 +27,23 @@ const MAX_FAILED: usize = 4096;
 /// A connection without batches keeps the capacity for this many lanes.
 const SPARE_LANES: usize = 64;
 
-/// Batches with the same key keep their order.
+/// Batches with the same key keep their order. The key of a client's producer depends only on the request, so that a
+/// batch reaches its lane even if every lookup has failed.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct Key {
-    pub log: Arc<str>,
-    pub producer_id: Option<i64>,
+pub(super) enum Key {
+    /// The batches have no producer id.
+    Own {
+        log: Arc<str>,
+    },
+    ByName {
+        producer_id: i64,
+        log: Arc<str>,
+    },
+    ById {
+        producer_id: i64,
+        topic_id: Uuid,
+        index: i32,
+    },
 }
 
 /// The lanes of a connection. They outlive it until their batches have ended.
@@ -66,10 +79,18 @@ impl Lanes {
 /// One producer's batches for one partition.
 struct Lane {
     window: Window,
-    pipe: AppendPipe,
+    /// The log of the latest attempt, and the pipe to it. A transactional producer's staging log can change.
+    pipe: Option<(Arc<str>, AppendPipe)>,
     /// The unanswered attempts after the one that is awaited, oldest first.
     attempts: VecDeque<AppendAttempt>,
     awaited: Awaited,
+}
+
+impl Lane {
+    fn pipe(&mut self) -> &mut AppendPipe {
+        let (_, pipe) = self.pipe.as_mut().expect("a lane with an answer has made an attempt");
+        pipe
+    }
 }
 
 /// The event that a lane has in [`Driver::events`].
@@ -117,19 +138,16 @@ impl Driver {
     fn push(&mut self, key: Key, job: Job) {
         let lane = self.lanes.entry(key.clone()).or_insert_with(|| {
             let memory = self.failed.remove(&key);
-            let producer = match (key.producer_id, &memory) {
-                (Some(id), _) => Producer::Client(id),
-                (None, Some(Memory::Own(own))) => Producer::Own(*own),
-                (None, _) => Producer::Own(self.gateway.producers.spares.take(&key.log)),
-            };
-            let client = if transactions::is_staging_log(&key.log) {
-                self.gateway.sites.client(self.gateway.sites.home())
-            } else {
-                &self.caller.client
+            let producer = match (&key, &memory) {
+                (Key::ByName { producer_id, .. } | Key::ById { producer_id, .. }, _) => {
+                    Producer::Client(*producer_id)
+                }
+                (Key::Own { .. }, Some(Memory::Own(own))) => Producer::Own(*own),
+                (Key::Own { log }, _) => Producer::Own(self.gateway.producers.spares.take(log)),
             };
             Box::new(Lane {
                 window: Window::new(producer, memory),
-                pipe: client.append_pipe(&key.log),
+                pipe: None,
                 attempts: VecDeque::new(),
                 awaited: Awaited::Nothing,
             })
@@ -145,7 +163,7 @@ impl Driver {
         lane.awaited = Awaited::Nothing;
         match event {
             Event::Appended(appended) => {
-                lane.pipe.confirm(&appended);
+                lane.pipe().confirm(&appended);
                 lane.window.answer(Ok(appended));
             }
             Event::Failed { error, has_switched } => {
@@ -161,7 +179,10 @@ impl Driver {
     fn advance(&mut self, key: Key) {
         let lane = self.lanes.get_mut(&key).expect("only a lane with batches advances");
         let Lane { window, pipe, attempts, awaited } = &mut **lane;
-        let step = window.advance(Instant::now(), |batch, options| {
+        let step = window.advance(Instant::now(), |log, batch, options| {
+            pipe.take_if(|(earlier, _)| earlier != log);
+            let open = || (log.clone(), pipe_to(&self.gateway, &self.caller, log));
+            let (_, pipe) = pipe.get_or_insert_with(open);
             attempts.push_back(pipe.send(batch, options));
         });
         if *awaited == Awaited::Answer {
@@ -172,7 +193,7 @@ impl Driver {
             Step::Idle => self.end(key),
             Step::Retry(error) => {
                 *awaited = Awaited::EndOfPause;
-                let pause = tokio::time::sleep(pipe.redirect(&error));
+                let pause = tokio::time::sleep(lane.pipe().redirect(&error));
                 self.events.push(pause.map(move |()| (key, Event::EndOfPause)).boxed());
             }
             Step::Wait => {
@@ -189,16 +210,26 @@ impl Driver {
         if self.lanes.is_empty() {
             self.lanes.shrink_to(SPARE_LANES);
         }
-        match (lane.window.memory.take(), &lane.window.producer) {
-            (Some(memory), _) => {
+        match (lane.window.memory.take(), &lane.window.producer, key) {
+            (Some(memory), _, key) => {
                 if self.failed.len() >= MAX_FAILED {
                     self.failed.clear();
                 }
                 self.failed.insert(key, memory);
             }
-            (None, Producer::Own(own)) => self.gateway.producers.spares.put(key.log, *own),
-            (None, Producer::Client(_)) => {}
+            (None, Producer::Own(own), Key::Own { log }) => {
+                self.gateway.producers.spares.put(log, *own);
+            }
+            (None, ..) => {}
         }
+    }
+}
+
+fn pipe_to(gateway: &Gateway, caller: &Caller, log: &str) -> AppendPipe {
+    if transactions::is_staging_log(log) {
+        gateway.sites.client(gateway.sites.home()).append_pipe(log)
+    } else {
+        caller.client.append_pipe(log)
     }
 }
 

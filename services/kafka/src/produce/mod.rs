@@ -6,10 +6,12 @@
 //! | `request` | from a request to batches, and from their outcomes to the answer |
 //! | `budget` | the memory and the threads for decoding, shared by all connections |
 //! | `window` | the unanswered batches of a producer in a partition: what to send again, and what to answer. No I/O |
+//! | `beginning` | where a producer begins in a log that doesn't know it |
 //! | `lane` | the task that drives a connection's windows, and sends the batches of a request together |
 //! | `outcome` | from the outcomes of a batch's pieces to that of the batch |
 //! | `ids` | producer ids and sequences |
 
+mod beginning;
 mod budget;
 mod ids;
 mod lane;
@@ -23,11 +25,13 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, TransactionalId};
 
-use self::{budget::Budget, ids::Spares};
 pub(crate) use self::{
-    ids::{issue as issue_producer_id, stored as stored_producer},
+    beginning::Beginning,
+    ids::{REMEMBERED_HOURS, issue as issue_producer_id, stored as stored_producer},
     request::Pipeline,
+    window::Destination,
 };
+use self::{budget::Budget, ids::Spares};
 use crate::{call::Call, transactions};
 
 /// How long a gateway that stops waits for batches that it has accepted.

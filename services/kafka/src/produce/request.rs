@@ -25,12 +25,13 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
+    beginning::Beginning,
     budget::{Admitted, INLINE_BYTES},
-    ids::Sequence,
+    ids::{self, Sequence},
     lane::{Key, Lanes},
     outcome::{self, Outcome, Stored, timed_out},
     transactional_id,
-    window::{Failed, GAP_TIMEOUT, Job},
+    window::{Destination, Failed, GAP_TIMEOUT, Job},
 };
 use crate::{
     call::Call,
@@ -86,6 +87,21 @@ struct PendingTopic {
     partitions: Vec<(i32, Pending)>,
 }
 
+/// A partition as a request names it.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    topic: &'a str,
+    topic_id: Uuid,
+    index: i32,
+}
+
+/// A batch that has passed all checks of the gateway.
+struct Accepted {
+    admitted: Admitted,
+    destination: Destination,
+    prediction: Option<Prediction>,
+}
+
 /// A batch that is ready for its lane.
 struct Prepared {
     key: Key,
@@ -119,7 +135,8 @@ impl Pipeline {
             };
             let mut partitions = Vec::with_capacity(topic.partition_data.len());
             for (data, found) in topic.partition_data.into_iter().zip(&mut found) {
-                let place = (name.as_str(), data.index);
+                let place =
+                    Place { topic: name.as_str(), topic_id: topic.topic_id, index: data.index };
                 let batch = data.records.unwrap_or_default();
                 let mut preparing =
                     pin!(self.intake.prepare(&call, place, found, batch, open.as_ref(), deadline));
@@ -145,10 +162,12 @@ impl Pipeline {
 }
 
 impl Intake {
+    /// A refused batch of an idempotent producer goes to its lane too, which decides what its successors are told.
+    /// New checks therefore belong in [`Self::accept`].
     async fn prepare(
         &mut self,
         call: &Call,
-        (topic, index): (&str, i32),
+        place: Place<'_>,
         found: Result<Partition, Refusal>,
         batch: Bytes,
         open: Option<&Result<Open, Refusal>>,
@@ -159,40 +178,33 @@ impl Intake {
             (Err(_), Err(refusal)) => return Err(refusal.clone()),
             (Err(refusal), Ok(_)) => return Err(refusal),
         };
-        let route = match header.attributes & TRANSACTIONAL {
-            0 => None,
-            _ => Some(Open::route(open, call, &header, found.as_ref().map_err(Refusal::clone)?)?),
+        let producer_id = Some(header.producer_id).filter(|id| *id >= 0);
+        let accepted = match &found {
+            Ok(partition) => self.accept(call, partition, &header, batch, open).await,
+            Err(refusal) if refusal.error.is_retriable() => Err(refusal.clone()),
+            // The client won't repeat it, and the name may be too long to be worth remembering.
+            Err(refusal) => return Err(refusal.clone()),
         };
-        let own_id = Some(header.producer_id).filter(|id| *id >= 0);
-        let producer_id = route.as_ref().map(|route| route.producer_id).or(own_id);
-        let admitted = match &found {
-            Ok(partition) => self.admit(call, partition, batch).await,
-            Err(refusal) => Err(refusal.clone()),
-        };
-        let (pieces, mut share) = match admitted {
-            Ok(Admitted { pieces, share }) => (Ok(pieces), share),
-            Err(refusal) if topic.is_empty() => return Err(refusal),
-            // Its successors must not get a sequence error, if the client is going to send it again.
-            Err(refusal)
-                if producer_id.is_some() && (found.is_ok() || refusal.error.is_retriable()) =>
-            {
-                (Err(refusal), call.gateway.producers.budget.share(0).await)
+        let (contents, mut share, prediction) = match accepted {
+            Ok(Accepted { admitted, destination, prediction }) => {
+                let pieces = admitted.pieces.into_iter();
+                let contents = pieces.map(|piece| Ok((piece, destination.clone()))).collect();
+                (contents, admitted.share, prediction)
             }
-            Err(refusal) => return Err(refusal),
-        };
-        let (log, incarnation, log_append_time) = match found {
-            Ok(partition) => {
-                (partition.log, partition.incarnation, partition.rules.log_append_time)
+            Err(refusal) if producer_id.is_none() => return Err(refusal),
+            Err(refusal) => {
+                (vec![Err(refusal)], call.gateway.producers.budget.share(0).await, None)
             }
-            Err(_) => (topics::log_name(topic, index).into(), 0, false),
         };
-        let (log, incarnation, prediction) = match route {
-            Some(route) => (route.log, route.incarnation, Some(route.prediction)),
-            None => (log, incarnation, None),
+        let Place { topic, topic_id, index } = place;
+        let (log, log_append_time) = match found {
+            Ok(partition) => (partition.log, partition.rules.log_append_time),
+            Err(_) => (topics::log_name(topic, index).into(), false),
         };
-        let contents = match pieces {
-            Ok(pieces) => pieces.into_iter().map(|piece| Ok((piece, incarnation))).collect(),
-            Err(refusal) => vec![Err(refusal)],
+        let key = match producer_id {
+            None => Key::Own { log },
+            Some(producer_id) if call.version < IDS_SINCE => Key::ByName { producer_id, log },
+            Some(producer_id) => Key::ById { producer_id, topic_id, index },
         };
         let mut sequence =
             Sequence { epoch: header.producer_epoch as u32, first: header.base_sequence as u32 };
@@ -221,7 +233,33 @@ impl Intake {
             sequence = sequence.after(records);
         }
         let pending = Pending::Queued { pieces, log_append_time, prediction };
-        Ok(Prepared { key: Key { log, producer_id }, jobs, pending })
+        Ok(Prepared { key, jobs, pending })
+    }
+
+    /// Makes all checks of a batch, and finds its destination.
+    async fn accept(
+        &mut self,
+        call: &Call,
+        partition: &Partition,
+        header: &Header,
+        batch: Bytes,
+        open: Option<&Result<Open, Refusal>>,
+    ) -> Result<Accepted, Refusal> {
+        let (destination, prediction) = if header.attributes & TRANSACTIONAL == 0 {
+            let may_be_forgotten = header.producer_id >= 0 && ids::is_old(header.producer_id);
+            let destination = Destination {
+                log: partition.log.clone(),
+                incarnation: partition.incarnation,
+                tag: None,
+                beginning: Beginning { recorded: None, may_be_forgotten },
+            };
+            (destination, None)
+        } else {
+            let route = Open::route(open, call, header, partition)?;
+            (route.destination, Some(route.prediction))
+        };
+        let admitted = self.admit(call, partition, batch).await?;
+        Ok(Accepted { admitted, destination, prediction })
     }
 
     /// Checks a batch against the rules of its partition, and converts it.

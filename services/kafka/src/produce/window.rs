@@ -14,7 +14,7 @@
 //! Batches without a producer id are numbered here. After a failure the numbers start again in a new epoch, so a
 //! batch that timed out can be appended only before the later ones.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
 use quorate_client::{Appended, Batch, CountingOptions, Effect, Error, ErrorKind};
@@ -23,7 +23,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::ids::{self, Own, Sequence};
+use super::{
+    beginning::{Beginning, Failures},
+    ids::{self, Own, Sequence},
+};
 use crate::refusal::Refusal;
 
 /// A log recognises retries of this many batches of a producer.
@@ -32,10 +35,20 @@ const MAX_IN_FLIGHT: usize = 16;
 /// How long a batch waits for its predecessor to arrive through another gateway.
 pub(super) const GAP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Where a batch is appended: to its partition, or to the staging log of its transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Destination {
+    pub log: Arc<str>,
+    pub incarnation: u64,
+    /// Replaces the client's producer id in a staging log.
+    pub tag: Option<i64>,
+    pub beginning: Beginning,
+}
+
 /// A batch of a request.
 pub(super) struct Job {
-    /// The records and the log's incarnation. A batch that is refused already is queued for the sake of its successors.
-    pub content: Result<(Batch, u64), Refusal>,
+    /// A batch that is refused already is queued for the sake of its successors.
+    pub content: Result<(Batch, Destination), Refusal>,
     /// `None` without a producer id.
     pub sequence: Option<Sequence>,
     pub records: u32,
@@ -57,8 +70,7 @@ pub(super) struct Failed {
 /// What has to be remembered after a failure, even while there is no batch.
 #[derive(Clone, Debug)]
 pub(super) enum Memory {
-    /// The last batch failed with `error`. A batch at `next` is its successor.
-    Client { next: Sequence, error: ResponseError },
+    Client(Failures),
     /// A batch of this producer may still be appended. The next one has to fence it.
     Own(Own),
 }
@@ -89,7 +101,8 @@ struct Entry {
     job: Job,
     state: State,
     doubtful: bool,
-    may_resume: bool,
+    /// The client has shown that this is its oldest unacknowledged batch.
+    is_proven_first: bool,
     /// When the log first missed its predecessor.
     gap_since: Option<Instant>,
 }
@@ -115,7 +128,7 @@ impl Window {
             job,
             state,
             doubtful: false,
-            may_resume: false,
+            is_proven_first: false,
             gap_since: None,
         });
     }
@@ -133,7 +146,11 @@ impl Window {
     }
 
     /// Answers the batches whose outcome is known, and sends those that are due.
-    pub fn advance(&mut self, now: Instant, send: impl FnMut(Batch, &CountingOptions)) -> Step {
+    pub fn advance(
+        &mut self,
+        now: Instant,
+        send: impl FnMut(&Arc<str>, Batch, &CountingOptions),
+    ) -> Step {
         while let Some(oldest) = self.queue.front() {
             let error = match (&oldest.state, &oldest.job.content) {
                 (State::Answered(Ok(appended)), _) => {
@@ -175,17 +192,17 @@ impl Window {
         self.queue.iter().take(MAX_IN_FLIGHT)
     }
 
-    fn send(&mut self, now: Instant, mut send: impl FnMut(Batch, &CountingOptions)) {
+    fn send(&mut self, now: Instant, mut send: impl FnMut(&Arc<str>, Batch, &CountingOptions)) {
         let limit = if self.trouble.is_some() { 1 } else { MAX_IN_FLIGHT };
         for entry in self.queue.iter_mut().take(limit) {
             let job = &mut entry.job;
-            let (batch, incarnation) = match (&entry.state, &job.content) {
-                (State::Unsent, Ok(content)) if now < job.deadline => content.clone(),
+            let (batch, destination) = match (&entry.state, &job.content) {
+                (State::Unsent, Ok(content)) if now < job.deadline => content,
                 (State::Unsent | State::Answered(Err(_)), _) => return,
                 (State::Sent | State::Answered(Ok(_)), _) => continue,
             };
             let producer = match &mut self.producer {
-                Producer::Client(id) => ids::stored(*id),
+                Producer::Client(id) => ids::stored(destination.tag.unwrap_or(*id)),
                 Producer::Own(own) => {
                     if job.sequence.is_none() {
                         job.sequence = Some(own.next);
@@ -195,23 +212,28 @@ impl Window {
                 }
             };
             let Sequence { epoch, first } = job.sequence.expect("a client numbers its batches");
-            let (may_resume, incarnation) = (entry.may_resume, Some(incarnation));
-            send(
-                batch,
-                &CountingOptions { producer, epoch, sequence: first, may_resume, incarnation },
-            );
+            let options = CountingOptions {
+                producer,
+                epoch,
+                sequence: first,
+                may_resume: entry.is_proven_first || destination.beginning.recorded == Some(first),
+                incarnation: Some(destination.incarnation),
+            };
+            send(&destination.log, batch.clone(), &options);
             entry.state = State::Sent;
+        }
+    }
+
+    fn failures(&self) -> Option<Failures> {
+        match self.memory {
+            Some(Memory::Client(failures)) => Some(failures),
+            Some(Memory::Own(_)) | None => None,
         }
     }
 
     /// How the predecessor of the oldest batch failed, if it did.
     fn predecessor_error(&self) -> Option<ResponseError> {
-        match self.memory {
-            Some(Memory::Client { next, error }) if self.queue[0].job.sequence == Some(next) => {
-                Some(error)
-            }
-            _ => None,
-        }
+        self.failures()?.error_before(self.queue[0].job.sequence?)
     }
 
     /// What the refusal of the oldest batch means for its client. `None`: send it again.
@@ -242,7 +264,12 @@ impl Window {
 
     fn judge_gap(&mut self, error: &Error, now: Instant) -> Option<Refusal> {
         let predecessor_error = self.predecessor_error();
+        let failures = self.failures();
         let oldest = &mut self.queue[0];
+        let sequence = oldest.job.sequence.expect("a batch that was sent has a sequence");
+        let (_, destination) = oldest.job.content.as_ref().expect("a refused batch is not sent");
+        let may_be_first = destination.beginning.may_be_forgotten
+            && !failures.is_some_and(|failures| failures.precede(sequence));
         let unknown = error.kind() == ErrorKind::ProducerUnknown;
         match (&self.producer, predecessor_error) {
             (Producer::Own(_), _) if !oldest.doubtful => {
@@ -250,12 +277,14 @@ impl Window {
                 return None;
             }
             (Producer::Client(_), Some(code)) if code.is_retriable() => return Some(behind(code)),
-            (Producer::Client(id), None) => {
-                if now < *oldest.gap_since.get_or_insert(now) + GAP_TIMEOUT {
-                    return None;
-                }
-                if unknown && ids::is_old(*id) && !oldest.may_resume {
-                    oldest.may_resume = true;
+            (Producer::Client(_), None) if unknown && may_be_first && !oldest.is_proven_first => {
+                oldest.is_proven_first =
+                    failures.is_some_and(|failures| failures.are_retried_from(sequence));
+                return (!oldest.is_proven_first).then(repeat_from_oldest);
+            }
+            (Producer::Client(_), None) => {
+                let waiting_since = *oldest.gap_since.get_or_insert(now);
+                if now < waiting_since + GAP_TIMEOUT {
                     return None;
                 }
             }
@@ -280,14 +309,15 @@ impl Window {
         let Entry { job, doubtful, .. } = &self.queue[0];
         let refusal = if *doubtful { in_doubt(refusal) } else { refusal };
         let (error, mut doubtful) = (refusal.error, *doubtful);
-        let next = job.sequence.map(|sequence| sequence.after(job.records));
+        let failures =
+            job.sequence.map(|batch| Failures::with(self.failures(), batch, job.records, error));
         let mut is_continued = job.is_continued;
         self.finish(Err(Failed {
             refusal,
             forgotten: retried && error == ResponseError::UnknownProducerId,
         }));
-        if let (Producer::Client(_), Some(next)) = (&self.producer, next) {
-            self.memory = Some(Memory::Client { next, error });
+        if let (Producer::Client(_), Some(failures)) = (&self.producer, failures) {
+            self.memory = Some(Memory::Client(failures));
             return;
         }
         // If the later batches were appended, the client's retry of this one would come after them. The later pieces
@@ -332,6 +362,13 @@ fn behind(code: ResponseError) -> Refusal {
     let code =
         if code == ResponseError::CorruptMessage { ResponseError::RequestTimedOut } else { code };
     Refusal::new(code, "an earlier batch for this partition failed; send both again")
+}
+
+/// Every client retries after this code.
+fn repeat_from_oldest() -> Refusal {
+    let message = "the batch was not appended, because the partition has forgotten this idle producer; \
+                   send all unacknowledged batches again, oldest first";
+    Refusal::new(ResponseError::RequestTimedOut, message)
 }
 
 fn in_doubt(refusal: Refusal) -> Refusal {

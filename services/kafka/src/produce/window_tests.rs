@@ -15,8 +15,9 @@ use tokio::{
 };
 
 use super::{
+    beginning::Beginning,
     ids::{self, Own, Sequence},
-    window::{Failed, Job, Producer, Step, Window},
+    window::{Destination, Failed, Job, Producer, Step, Window},
 };
 use crate::refusal::Refusal;
 
@@ -110,11 +111,14 @@ impl World {
     }
 
     fn submit(&mut self, n: u32) -> Outcome {
-        self.submit_as(n, Ok((batch(n), 1)))
+        let may_be_forgotten = matches!(self.window.producer, Producer::Client(OLD_ID));
+        let beginning = Beginning { recorded: None, may_be_forgotten };
+        let destination = Destination { log: "t".into(), incarnation: 1, tag: None, beginning };
+        self.submit_as(n, Ok((batch(n), destination)))
     }
 
     /// An idempotent producer gives batch `n` the sequence `n`.
-    fn submit_as(&mut self, n: u32, content: Result<(Batch, u64), Refusal>) -> Outcome {
+    fn submit_as(&mut self, n: u32, content: Result<(Batch, Destination), Refusal>) -> Outcome {
         let idempotent = matches!(self.window.producer, Producer::Client(_));
         let (reply, outcome) = oneshot::channel();
         self.window.push(Job {
@@ -131,7 +135,7 @@ impl World {
 
     /// Returns whether there are batches.
     fn advance(&mut self) -> bool {
-        let send = |batch, options: &_| self.unanswered.push_back((batch, *options));
+        let send = |_: &_, batch, options: &_| self.unanswered.push_back((batch, *options));
         match self.window.advance(self.now, send) {
             Step::Idle => return false,
             Step::Wait => assert!(!self.unanswered.is_empty(), "nothing would end the wait"),
@@ -282,6 +286,19 @@ fn an_old_producer_resumes_but_not_after_a_failed_batch() {
 }
 
 #[test]
+fn a_forgotten_producer_resumes_only_with_the_batch_that_it_repeats_first() {
+    let repeat = Err(ResponseError::RequestTimedOut);
+    let mut world = World::new(Producer::Client(OLD_ID));
+    assert_eq!(world.send(501), repeat, "its predecessor has gone to another gateway");
+    assert_eq!([500, 501].map(|n| world.send(n)), [repeat, repeat]);
+    assert_eq!([500, 501].map(|n| world.send(n)), [Ok(0), Ok(1)]);
+
+    let mut world = World::new(Producer::Client(OLD_ID));
+    assert_eq!([500, 501].map(|n| world.send(n)), [repeat, repeat]);
+    assert_eq!([501, 501].map(|n| world.send(n)), [Err(ResponseError::UnknownProducerId); 2]);
+}
+
+#[test]
 fn a_young_producer_is_told_to_start_again_only_when_it_insists() {
     let mut world = World::new(Producer::Client(ids::issue()));
     for forgotten in [false, true] {
@@ -296,7 +313,7 @@ fn a_young_producer_is_told_to_start_again_only_when_it_insists() {
 
 #[test]
 fn a_gap_waits_for_a_batch_in_another_gateway() {
-    let mut world = World::new(Producer::Client(OLD_ID));
+    let mut world = World::new(Producer::Client(ids::issue()));
     let second = world.submit(1);
     world.advance();
     let attempt = world.unanswered.pop_front().unwrap();

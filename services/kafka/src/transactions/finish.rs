@@ -18,6 +18,7 @@ use super::{
     publish::{self, Obstacle},
     readiness,
     row::{Offset, Row, State, Transaction},
+    sequences::Ends,
     store::{Entry, Seen},
 };
 use crate::{call::Gateway, groups, refusal::Refusal};
@@ -120,15 +121,19 @@ async fn attempt(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Result<Finish
         published = publish_all(gateway, entry, row) => published,
         never = cleaning => match never {},
     };
-    let (finished, is_given_up) = match published {
-        Ok(()) => (Finished::Published, false),
+    let (finished, ends) = match published {
+        Ok(ends) => (Finished::Published, Some(ends)),
         Err(Obstacle::Overtaken) => return Ok(Finished::Otherwise),
-        Err(Obstacle::StagingGone) => (Finished::Otherwise, true),
+        Err(Obstacle::StagingGone) => (Finished::Otherwise, None),
         Err(Obstacle::Blocked(why)) => return blocked(entry, row, &why).await,
     };
+    let is_given_up = ends.is_none();
     let close = |row: &mut Row| {
         row.forget_leftovers(&deleted);
-        if is_given_up { row.give_up(transaction) } else { row.complete(transaction) }
+        match &ends {
+            Some(ends) => row.complete(transaction, ends),
+            None => row.give_up(transaction),
+        }
     };
     let closed = entry.apply(seen.clone(), close).await.map_err(|refusal| refusal.message)?;
     if is_given_up && closed.row.is_in(State::Aborted, transaction) {
@@ -156,9 +161,9 @@ async fn blocked(entry: &Entry, row: &Row, why: &str) -> Result<Finished, String
 }
 
 /// The records come first, so that a consumer that continues at a committed offset has skipped nothing.
-async fn publish_all(gateway: &Gateway, entry: &Entry, row: &Row) -> Result<(), Obstacle> {
+async fn publish_all(gateway: &Gateway, entry: &Entry, row: &Row) -> Result<Ends, Obstacle> {
     let client = readiness::client_of(gateway, &row.principal)?;
-    publish::records(entry, row, &client, &gateway.transactions.commits.memory).await?;
+    let ends = publish::records(entry, row, &client, &gateway.transactions.commits.memory).await?;
     let mut offsets = Vec::new();
     for (group, pending) in &row.groups {
         offsets.extend(pending.offsets.iter().map(|(log, offset)| (group, log, offset)));
@@ -176,7 +181,7 @@ async fn publish_all(gateway: &Gateway, entry: &Entry, row: &Row) -> Result<(), 
     {
         return Err(Obstacle::StagingGone);
     }
-    committed
+    committed.map(|()| ends)
 }
 
 async fn commit_offset(

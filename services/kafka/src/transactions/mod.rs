@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `row`, `names` | what is stored, and where |
 //! | `transitions` | every change of a row. Pure |
+//! | `sequences` | where a transaction's batches begin in each partition. Pure |
 //! | `store` | reading a row, and writing it if it hasn't changed |
 //! | `connection` | what a connection remembers between requests |
 //! | `init`, `enlist`, `staging`, `end`, `listing` | the requests |
@@ -28,6 +29,7 @@ mod offsets;
 mod publish;
 mod readiness;
 mod row;
+mod sequences;
 mod staging;
 mod store;
 mod sweep;

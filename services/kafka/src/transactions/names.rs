@@ -61,9 +61,6 @@ pub fn cursor(nonce: u64, number: u64) -> String {
 
 /// The producer id of a partition's batches in a staging log. So the log checks Kafka's sequences for each partition,
 /// and each batch names its partition.
-///
-/// It has few enough bits to look like an id that was issued long ago, which may resume at any sequence. A producer's
-/// sequences continue when its idle staging log is replaced.
 pub fn tag(log: &str) -> i64 {
     (xxh3_64(log.as_bytes()) >> 3).cast_signed()
 }

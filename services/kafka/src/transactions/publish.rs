@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use super::{
     CONCURRENCY, leftovers, names,
     row::{Row, State},
+    sequences::Ends,
     store::Entry,
 };
 use crate::{produce, refusal::Refusal};
@@ -68,8 +69,10 @@ pub async fn records(
     row: &Row,
     client: &Client,
     memory: &Semaphore,
-) -> Result<(), Obstacle> {
-    let Some(staging) = row.staging.filter(|_| !row.targets.is_empty()) else { return Ok(()) };
+) -> Result<Ends, Obstacle> {
+    let Some(staging) = row.staging.filter(|_| !row.targets.is_empty()) else {
+        return Ok(Ends::new());
+    };
     let cursor = names::cursor(staging.nonce, row.number);
     let logs: Vec<String> = row.targets.keys().cloned().collect();
     let claims = stream::iter(0..logs.len()).map(|at| claim(client, row, &logs[at], &cursor));
@@ -105,22 +108,26 @@ pub async fn records(
     let mut reader = read.open().await.map_err(unreadable)?;
     let mut read_to = from;
     let mut piece_bytes = 0;
+    let mut ends = Ends::new();
     while read_to < row.staged_to && !lanes.is_empty() {
         let Some(batch) = reader.next_batch().await.map_err(unreadable)? else {
             let message = format!("{log} ends at offset {read_to}, before {}", row.staged_to);
             return Err(Obstacle::Blocked(message));
         };
         read_to = batch.offsets().end;
-        let Some((producer, _)) = batch.producer() else {
+        let Some((producer, sequence)) = batch.producer() else {
             let message = format!("the batch before offset {read_to} of {log} names no partition");
             return Err(Obstacle::Blocked(message));
         };
         // Batches share the buffers in which they have arrived, so those that are skipped take memory too.
         piece_bytes += batch.plain_len();
-        if let Some(lane) = lanes.get_mut(&producer)
-            && batch.first_offset() >= lane.published_to
-        {
-            lane.batches.push(batch);
+        if let Some(lane) = lanes.get_mut(&producer) {
+            // Kafka's sequences have 31 bits, and wrap around.
+            let end = (sequence + u64::from(batch.count())) as i32 & i32::MAX;
+            ends.insert(names::tag(&lane.claim.log), end);
+            if batch.first_offset() >= lane.published_to {
+                lane.batches.push(batch);
+            }
         }
         if piece_bytes >= PIECE_BYTES || read_to >= row.staged_to {
             piece_bytes = 0;
@@ -128,7 +135,7 @@ pub async fn records(
             blocked = blocked.and(appended);
         }
     }
-    blocked
+    blocked.map(|()| ends)
 }
 
 /// `None`: the partition has been deleted.

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::{Enumeration, Message};
 
+use super::sequences::Sequences;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 #[repr(i32)]
 pub enum State {
@@ -40,7 +42,7 @@ pub struct Row {
     pub number: u64,
     #[prost(enumeration = "State", tag = "8")]
     pub state: i32,
-    /// When the transaction began, since the Unix epoch. Only for display.
+    /// When the transaction began, since the Unix epoch. It is a gateway's wall clock, so nothing expires by it.
     #[prost(int64, tag = "9")]
     pub started_ms: i64,
     /// The epoch's staging log, from its first partition on.
@@ -71,6 +73,8 @@ pub struct Row {
     /// The principal has staged too much, so this transaction can't stage more.
     #[prost(bool, tag = "18")]
     pub is_over_quota: bool,
+    #[prost(message, required, tag = "19")]
+    pub sequences: Sequences,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]

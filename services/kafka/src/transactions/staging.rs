@@ -1,17 +1,17 @@
 //! Produce within a transaction: where a batch goes in place of its partition, and which offset its answer has.
 
-use std::sync::Arc;
-
 use kafka_protocol::ResponseError;
 
 use super::{
-    Connection, names,
+    Connection,
+    enlist::now_ms,
+    names,
     row::{Producer, Row, Transaction},
     store::Entry,
     sweep::MAX_STAGED_BYTES_PER_PRINCIPAL,
     transitions::Sender,
 };
-use crate::{call::Call, codec::Header, refusal::Refusal, topics::Partition};
+use crate::{call::Call, codec::Header, produce::Destination, refusal::Refusal, topics::Partition};
 
 /// The row of a Produce request's transactional id, as it was after the request had arrived.
 pub(crate) struct Open {
@@ -21,9 +21,7 @@ pub(crate) struct Open {
 
 /// Where a batch is staged.
 pub(crate) struct Route {
-    pub log: Arc<str>,
-    pub incarnation: u64,
-    pub producer_id: i64,
+    pub destination: Destination,
     pub prediction: Prediction,
 }
 
@@ -89,9 +87,12 @@ impl Open {
         }
         let tag = names::tag(log);
         Ok(Route {
-            log: entry.table.staging_log(staging.nonce).into(),
-            incarnation: staging.incarnation,
-            producer_id: tag,
+            destination: Destination {
+                log: entry.table.staging_log(staging.nonce).into(),
+                incarnation: staging.incarnation,
+                tag: Some(tag),
+                beginning: row.beginning(tag, now_ms()),
+            },
             prediction: Prediction {
                 transaction: row.transaction(),
                 tag,

@@ -13,6 +13,7 @@ use super::{
     connection::Late,
     names,
     row::{Offset, Place, Producer, Row, Staging, State, Target, Transaction},
+    sequences::{Ends, MAX_KEPT, Sequences},
     store::Seen,
     sweep::{Chore, MAX_STAGED_BYTES_PER_PRINCIPAL, Watched},
     transitions::{Init, LAST_EPOCH, MAX_PARTITIONS, Sender, StagingEnd, Via},
@@ -156,7 +157,51 @@ fn the_largest_transaction_fits_into_a_record() {
         }
     }
     row.end(from, OWN, true, Some(9)).unwrap();
+    let ends: Ends = row.targets.keys().map(|log| (names::tag(log), i32::MAX)).collect();
+    row.sequences.advance(&ends.keys().copied().collect(), &ends);
     assert!(row.encoded_len() + 2 * names::MAX_ID_BYTES < MAX_RECORD_BYTES);
+}
+
+/// Commits a transaction whose batches for this log end at the sequence `end`.
+fn commit(row: &mut Row, log: &str, end: i32) {
+    let from = sender(row);
+    add(row, from, log, 1, 0).unwrap();
+    row.end(from, OWN, true, Some(0)).unwrap();
+    row.complete(row.transaction(), &[(names::tag(log), end)].into());
+}
+
+#[test]
+fn a_row_has_the_exact_beginning_of_a_partition_or_none() {
+    let recorded =
+        |row: &Row| ["out", "unused"].map(|log| row.beginning(names::tag(log), 0).recorded);
+    let mut row = open_row();
+    let from = sender(&row);
+    assert_eq!(recorded(&row), [Some(0), Some(0)]);
+    commit(&mut row, "out", 5);
+    row.retire_idle_staging(row.transaction());
+    assert_eq!(recorded(&row), [Some(5), Some(0)]);
+
+    add(&mut row, from, "out", 2, 0).unwrap();
+    let is_forgotten_after =
+        |hours: i64| row.beginning(names::tag("out"), hours * 3_600_000).may_be_forgotten;
+    assert_eq!([23, 24].map(is_forgotten_after), [false, true]);
+    row.end(from, OWN, false, Some(1)).unwrap();
+    assert_eq!(
+        recorded(&row),
+        [None, Some(0)],
+        "nobody reads the batches of an aborted transaction"
+    );
+
+    row.sequences = Sequences::default();
+    assert_eq!(recorded(&row), [None, None], "a gateway of 0.9.0 has written the row");
+    commit(&mut row, "out", 9);
+    assert_eq!(recorded(&row), [Some(9), None]);
+
+    row.init(INIT).unwrap();
+    assert_eq!(recorded(&row), [Some(0), Some(0)]);
+    commit(&mut row, "out", 1);
+    (0..MAX_KEPT).for_each(|index| commit(&mut row, &format!("t/{index}"), 1));
+    assert_eq!(recorded(&row), [None, None], "the row doesn't grow with every partition");
 }
 
 #[test]
@@ -191,7 +236,7 @@ fn the_sweep_times_a_transaction_from_when_it_first_saw_it() {
     let watched = watch(&row, Some(watched), 20).unwrap();
     assert_eq!([20, 21].map(|now| watched.due(at(now), too_much)), [None, Some(Chore::Finish)]);
 
-    row.complete(row.transaction());
+    row.complete(row.transaction(), &Ends::new());
     let mut next = row.clone();
     next.open(from, 0).unwrap();
     let busy = watch(&next, Some(watched), 30).unwrap();
@@ -261,7 +306,7 @@ fn apply(row: &mut Row, event: &Event, step: u64) -> Result<(), Refusal> {
             let staged_to = (has_staging && !row.targets.is_empty()).then_some(step);
             row.end(from(age), via, commit, staged_to)?;
         }
-        Event::Complete { age } => row.complete(transaction(age)),
+        Event::Complete { age } => row.complete(transaction(age), &Ends::new()),
         Event::Abort { age } => row.abort(transaction(age)),
         Event::Retire { age } => row.retire_idle_staging(transaction(age)),
         Event::CleanUp => row.forget_leftovers(&row.leftovers.clone()),

@@ -9,11 +9,12 @@ use quorate_client::MAX_RECORD_BYTES;
 use super::{
     names,
     row::{Leftover, Offset, Place, Producer, Row, Staging, State, Target, Transaction},
+    sequences::{Ends, Sequences},
 };
 use crate::refusal::Refusal;
 
 pub const MAX_PARTITIONS: usize = 2000;
-/// Requests can't make a row larger than this. The rest is for its key, and for changes that can't be refused.
+/// Requests can't make a row larger than this. The rest is for its key, its sequences, and changes that can't be refused.
 pub const MAX_ROW_BYTES: usize = MAX_RECORD_BYTES / 8 * 7;
 /// No connection has this id.
 pub const NO_CONNECTION: u64 = 0;
@@ -98,6 +99,7 @@ impl Row {
         self.timeout_ms = init.timeout_ms;
         self.ending_connection = None;
         self.offsets_connection = None;
+        self.sequences = Sequences::of_new_epoch();
         self.set_state(State::Empty);
         Ok(producer)
     }
@@ -243,7 +245,7 @@ impl Row {
         } else {
             // The client may have given up on a TxnOffsetCommit without closing that connection.
             self.offsets_connection = Some(NO_CONNECTION);
-            self.close(State::Aborted);
+            self.close(State::Aborted, &Ends::new());
         }
         Ok(())
     }
@@ -262,7 +264,7 @@ impl Row {
     }
 
     fn check_size(&self, error: Error) -> Result<(), Refusal> {
-        if self.encoded_len() <= MAX_ROW_BYTES {
+        if self.encoded_len() - self.sequences.encoded_len() <= MAX_ROW_BYTES {
             return Ok(());
         }
         let message = format!(
@@ -273,16 +275,16 @@ impl Row {
     }
 
     /// Everything of this commit has been published.
-    pub fn complete(&mut self, transaction: Transaction) {
+    pub fn complete(&mut self, transaction: Transaction, ends: &Ends) {
         if self.is_in(State::Committing, transaction) {
-            self.close(State::Committed);
+            self.close(State::Committed, ends);
         }
     }
 
     /// An operator has deleted the staging log of this commit.
     pub fn give_up(&mut self, transaction: Transaction) {
         if self.is_in(State::Committing, transaction) {
-            self.close(State::Committed);
+            self.close(State::Committed, &Ends::new());
             self.set_state(State::Aborted);
             self.fence();
         }
@@ -332,12 +334,13 @@ impl Row {
         // Batches of the old epoch may still arrive in the staging log.
         self.retire_staging();
         if self.state() == State::Open {
-            self.close(State::Aborted);
+            self.close(State::Aborted, &Ends::new());
         }
     }
 
-    fn close(&mut self, outcome: State) {
+    fn close(&mut self, outcome: State, ends: &Ends) {
         let targets = std::mem::take(&mut self.targets);
+        self.sequences.advance(&targets.keys().map(|log| names::tag(log)).collect(), ends);
         if let Some(Staging { nonce, .. }) = self.staging.filter(|_| !targets.is_empty()) {
             // The new entry trims at least as far as the earlier ones.
             self.leftovers.retain(|earlier| earlier.nonce != nonce || !earlier.logs.is_empty());
