@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::{
     Answer,
     consumers::{self, Consumers, PartitionId},
+    idleness::Idleness,
     stored::{Profile, StoredGroup, StoredMember, TopicEpochs},
     transactional::Listed,
 };
@@ -117,8 +118,9 @@ pub struct Group {
     pub has_guests: bool,
     /// A principal that has committed recently, and so can delete the offsets when they expire.
     pub committer: Option<String>,
-    /// When it last changed or committed, since the Unix epoch.
+    /// When it last changed or committed, since the Unix epoch. Gateways up to 0.9.0 expire the group by it.
     pub used_ms: u64,
+    pub idleness: Idleness,
     /// The topics in which it may have offsets, each with its number of partitions.
     pub topics: BTreeMap<String, i32>,
     /// Only for partitions of `topics`, whose estimate of memory includes these.
@@ -168,6 +170,7 @@ impl Group {
             consumers,
             uses_consumer_protocol: stored.uses_consumer_protocol,
             used_ms: stored.used_ms,
+            idleness: Idleness { stored: Duration::from_millis(stored.idle_ms), counted_to: now },
             topics: stored.topics,
             epochs: stored.epochs,
             transactions: stored
@@ -202,6 +205,7 @@ impl Group {
             committer: self.committer.clone(),
             uses_consumer_protocol: self.uses_consumer_protocol,
             used_ms: self.used_ms,
+            idle_ms: self.idleness.stored.as_millis() as u64,
             topics: self.topics.clone(),
             epochs: self.epochs.clone(),
             transactions: self

@@ -9,6 +9,7 @@
 //! | `consumers` | its members of KIP-848, and their partitions. Pure |
 //! | `access` | the permissions to use and to see a group. Pure |
 //! | `registry` | the groups of one log: their memory, and which ones must be stored. Pure |
+//! | `idleness` | how long a group has been unused. Pure |
 //! | `stored`, `names` | a group's records; the names of logs and cursors |
 //! | `journal` | fencing, reading, appending to and trimming a log of groups |
 //! | `coordinator`, `tenure` | serving one log; taking it over and giving it up |
@@ -35,6 +36,7 @@ mod forks;
 mod group;
 mod handover;
 mod heartbeats;
+mod idleness;
 mod journal;
 mod listing;
 mod membership;

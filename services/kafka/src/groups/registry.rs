@@ -7,35 +7,20 @@ use std::{
 
 use kafka_protocol::ResponseError as Error;
 
-use super::{Answer, access::User, group::Group, stored::StoredGroup};
+use super::{Answer, access::User, group::Group, idleness::Idleness, stored::StoredGroup};
 
 pub const MAX_GROUP_BYTES: usize = 8 << 20;
 /// For all groups of a log.
 pub const MAX_LOG_BYTES: usize = 16 << 20;
 /// The longest string of Kafka's older message versions.
 pub const MAX_NAME_BYTES: usize = i16::MAX as usize;
-const HOUR_MS: u64 = 3_600_000;
-/// A commit stores its group's time of use only if the stored one is older than this.
-const USE_PRECISION_MS: u64 = HOUR_MS;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Time {
-    /// For sessions and rebalances.
+    /// For sessions, rebalances and expiry.
     pub running: Duration,
+    /// Only for [`Group::used_ms`].
     pub unix_ms: u64,
-}
-
-impl Group {
-    /// Records a commit. Some programs never join, so only their commits keep their groups alive.
-    pub fn note_use(&mut self, time: Time) {
-        self.changed |= time.unix_ms.saturating_sub(self.used_ms) > USE_PRECISION_MS;
-    }
-
-    /// `retention` is the brokers' `offsets.retention.minutes`.
-    pub fn is_abandoned(&self, time: Time, retention: Duration) -> bool {
-        let unused_ms = time.unix_ms.saturating_sub(self.used_ms);
-        self.is_empty() && unused_ms > retention.as_millis() as u64 + USE_PRECISION_MS
-    }
 }
 
 #[derive(Default)]
@@ -129,12 +114,18 @@ impl Registry {
 
     pub fn tick(&mut self, time: Time) {
         let mut touched = Vec::new();
+        let mut idle = Vec::new();
         for (name, (group, _)) in &mut self.groups {
             let pending = group.pending.len();
             group.tick(time.running);
             if group.changed || group.pending.len() != pending {
                 touched.push(name.clone());
+            } else if group.count_idleness(time) {
+                idle.push(name.clone());
             }
+        }
+        for name in idle {
+            self.mark(&name);
         }
         for name in touched {
             self.settle(&name, time);
@@ -161,6 +152,7 @@ impl Registry {
         self.bytes = self.bytes - std::mem::replace(counted, bytes) + bytes;
         if changed {
             group.used_ms = time.unix_ms;
+            group.idleness = Idleness::beginning_at(time);
             self.mark(name);
         }
         if vacant {

@@ -50,6 +50,9 @@ pub struct StoredGroup {
     /// The member that has last sent offsets, by transactional id.
     #[prost(btree_map = "string, string", tag = "20")]
     pub transactions: BTreeMap<String, String>,
+    /// How long coordinators have seen it unused, at least. A gateway of 0.9.0 drops this when it stores the group.
+    #[prost(uint64, tag = "21")]
+    pub idle_ms: u64,
 }
 
 /// The leader epoch in which a group last used each partition of a topic.

@@ -24,8 +24,13 @@ fn joins(registry: &mut Registry, name: &str, bytes: usize) -> Answer<()> {
     })
 }
 
+/// The time of a coordinator that has been running since the Unix epoch.
+fn at(unix_ms: u64) -> Time {
+    Time { running: Duration::from_millis(unix_ms), unix_ms }
+}
+
 fn commits(registry: &mut Registry, partitions: i32, unix_ms: u64) -> Answer<()> {
-    let time = Time { unix_ms, ..Time::default() };
+    let time = at(unix_ms);
     registry.change("g", root(), time, |group, capacity| {
         group.use_topics(&BTreeMap::from([("t", partitions)]), capacity)?;
         group.note_use(time);
@@ -94,7 +99,7 @@ fn memory_is_bounded_and_comes_back() {
 fn a_group_is_abandoned_a_week_after_its_last_member_or_commit() {
     let mut registry = Registry::default();
     let abandoned = |registry: &Registry, day: u64| {
-        let time = Time { unix_ms: day * DAY_MS, ..Time::default() };
+        let time = at(day * DAY_MS);
         registry
             .iter()
             .any(|(_, group)| group.is_abandoned(time, Duration::from_millis(7 * DAY_MS)))
@@ -107,8 +112,35 @@ fn a_group_is_abandoned_a_week_after_its_last_member_or_commit() {
     joins(&mut registry, "g", 0).unwrap();
     assert!(!abandoned(&registry, 100));
     registry.tick(Time { running: INITIAL_DELAY, unix_ms: 5 * DAY_MS });
-    registry.tick(Time { running: SESSION * 2, unix_ms: 100 * DAY_MS });
+    registry.tick(at(100 * DAY_MS));
     assert!(!abandoned(&registry, 107) && abandoned(&registry, 108));
+}
+
+#[test]
+fn only_the_time_with_a_coordinator_counts_towards_expiry() {
+    let day = Duration::from_millis(DAY_MS);
+    let is_abandoned =
+        |registry: &Registry, time| registry.get("g").unwrap().is_abandoned(time, 7 * day);
+    let successor = |mut registry: Registry, time| {
+        let (name, group) = registry.take_unstored(false).pop().expect("the group is stored");
+        Registry::restore([(name, group.unwrap())].into(), time)
+    };
+    let mut registry = Registry::default();
+    commits(&mut registry, 1, 0).unwrap();
+    // The cluster runs for one day in each month.
+    for month in 1..=8 {
+        let start = Time { running: Duration::ZERO, unix_ms: month * 30 * DAY_MS };
+        registry = successor(registry, start);
+        assert!(!is_abandoned(&registry, start), "month {month}");
+        let end = Time { running: day, unix_ms: start.unix_ms + DAY_MS };
+        registry.tick(end);
+        assert_eq!(is_abandoned(&registry, end), month == 8, "month {month}");
+    }
+
+    // A commit starts the count again, even at a gateway whose wall clock is far behind.
+    registry = successor(registry, at(0));
+    commits(&mut registry, 1, 0).unwrap();
+    assert!(!is_abandoned(&successor(registry, at(0)), at(7 * DAY_MS)));
 }
 
 proptest! {

@@ -1,0 +1,54 @@
+//! How long a group has had neither members nor commits.
+//!
+//! Only the time for which a coordinator has served the group counts, on that gateway's monotonic clock. So neither a
+//! shutdown nor a wrong wall clock makes offsets expire. A coordinator stores its count from time to time, and its
+//! successor continues from there.
+
+use std::time::Duration;
+
+use super::{group::Group, registry::Time};
+
+/// An idle group is stored this often. A change of coordinator delays its expiry by at most about this much.
+const STORE_EVERY: Duration = Duration::from_secs(3600);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Idleness {
+    /// The part that is stored with the group.
+    pub stored: Duration,
+    /// The coordinator's running time at which the rest began.
+    pub counted_to: Duration,
+}
+
+impl Idleness {
+    pub fn beginning_at(time: Time) -> Self {
+        Self { stored: Duration::ZERO, counted_to: time.running }
+    }
+
+    fn at(self, time: Time) -> Duration {
+        self.stored + time.running.saturating_sub(self.counted_to)
+    }
+}
+
+impl Group {
+    /// Records a commit. Some programs never join, so only their commits keep their groups alive.
+    pub fn note_use(&mut self, time: Time) {
+        let is_date_outdated =
+            Duration::from_millis(time.unix_ms.saturating_sub(self.used_ms)) > STORE_EVERY;
+        self.changed |= is_date_outdated || !self.idleness.stored.is_zero();
+        self.idleness = Idleness::beginning_at(time);
+    }
+
+    /// Returns whether the group has to be stored.
+    pub fn count_idleness(&mut self, time: Time) -> bool {
+        let is_due = self.is_empty() && time.running > self.idleness.counted_to + STORE_EVERY;
+        if is_due {
+            self.idleness = Idleness { stored: self.idleness.at(time), counted_to: time.running };
+        }
+        is_due
+    }
+
+    /// `retention` is the brokers' `offsets.retention.minutes`.
+    pub fn is_abandoned(&self, time: Time, retention: Duration) -> bool {
+        self.is_empty() && self.idleness.at(time) > retention + STORE_EVERY
+    }
+}
