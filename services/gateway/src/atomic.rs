@@ -24,7 +24,7 @@ use super::{
     names::{IDEMPOTENCY_KEY, POSITION},
     operations::{Input, Operation},
     problem::Problem,
-    upload,
+    shape, upload,
 };
 
 pub const OPERATIONS: &[Operation] =
@@ -146,7 +146,7 @@ fn parse(
     content: &Content,
     key: Option<ProducerId>,
 ) -> Result<Parsed, Problem> {
-    let Request { parts, acknowledgements } = body::parse(body, "an atomic append")?;
+    let Request { parts, acknowledgements } = body::parse(body, shape::PARTS, "an atomic append")?;
     let logs = parts.iter().map(|part| part.log.clone()).collect();
     let repeatable = key.is_some()
         || parts.iter().all(|part| part.producer.is_some() || part.records().is_none());

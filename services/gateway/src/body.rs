@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use super::{
     call::number,
     problem::Problem,
+    shape::{self, Shape},
     upload::{Limit, Upload},
 };
 
@@ -19,14 +20,19 @@ const LIMIT: Limit = Limit { max_bytes: 64 << 10, exceeded: ("MAX_SETTINGS_BYTES
 /// # Errors
 /// It is not `what`.
 pub async fn read<T: DeserializeOwned>(upload: &mut Upload, what: &str) -> Result<T, Problem> {
-    parse(&upload.read(LIMIT).await?, what)
+    parse(&upload.read(LIMIT).await?, shape::PLAIN, what)
 }
 
 /// The same for a body that was read already.
 ///
 /// # Errors
 /// It is not `what`.
-pub fn parse<'a, T: Deserialize<'a>>(body: &'a [u8], what: &str) -> Result<T, Problem> {
+pub fn parse<'a, T: Deserialize<'a>>(
+    body: &'a [u8],
+    shape: Shape,
+    what: &str,
+) -> Result<T, Problem> {
+    shape.check(body)?;
     let parsed = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii() {
         [] => serde_json::from_slice(b"{}").map_err(|why| why.to_string()),
         text @ [b'{', ..] => serde_json::from_slice(text).map_err(|why| why.to_string()),

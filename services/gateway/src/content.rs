@@ -15,7 +15,7 @@ use quorate_kit::input::{
     scanner::{Location, Scanner},
 };
 
-use super::{problem::Problem, upload::Limit};
+use super::{problem::Problem, shape, upload::Limit};
 
 /// The largest body in JSON, in which records take more space than in a batch.
 pub const MAX_BODY_BYTES: usize = 16 << 20;
@@ -137,13 +137,20 @@ impl Content {
                 }
             }
             Kind::Json { .. } => {
-                let each = |location, value: &[u8]| push(location, json::record(value, location));
+                let each = |location: Location, value: &[u8]| {
+                    shape::RECORD
+                        .check(value)
+                        .map_err(|problem| problem.at(&location.to_string()))?;
+                    push(location, json::record(value, location))
+                };
                 values(Scanner::of_records(), &self.text(&body)?, each)?;
             }
             Kind::Documents { lines: declared, key } => {
                 let text = self.text(&body)?;
                 let mut each = |location, value: &[u8]| {
-                    push(location, document::record(value, location, key.as_ref()).map(Into::into))
+                    // The batch refuses a longer document, so its fields are not decoded.
+                    let key = key.as_ref().filter(|_| value.len() <= MAX_RECORD_BYTES);
+                    push(location, document::record(value, location, key).map(Into::into))
                 };
                 // In JSON lines, the whole line is stored, and an array is one document.
                 let filled = || lines(&text).filter(|(_, line)| !line.trim_ascii().is_empty());

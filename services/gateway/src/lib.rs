@@ -8,6 +8,7 @@
 //! | `upload`, `content` | from a body to a batch of records |
 //! | `json` | records as JSON, both ways |
 //! | `body` | the JSON bodies of other requests |
+//! | `shape` | the limits on JSON, which are checked before decoding |
 //! | `append`, `atomic`, `read`, `tail`, `logs`, `cursors`, `claims` | the operations, each with its route |
 //! | `table` | the operations on the rows of tables |
 //! | `topics` | listing, describing and changing topics |
@@ -39,6 +40,7 @@ mod origins;
 mod problem;
 mod read;
 mod server;
+mod shape;
 mod table;
 mod tail;
 mod topic_claims;
@@ -276,7 +278,7 @@ impl App {
         }
         // Lets the console ask for a token.
         if !has_token {
-            self.callers.client(&parts.headers)?;
+            self.callers.of(&parts.headers)?;
         }
         Err(refusal)
     }
@@ -299,8 +301,11 @@ impl App {
         };
         let (headers, stopping) = (&parts.headers, &self.stopping);
         let call = Call::new(operation, log, &parts.uri, headers.clone())?;
-        let client = self.callers.client(headers)?;
-        let input = Input { client: &client, call: &call, headers, upload, stopping };
+        let caller = self.callers.of(headers)?;
+        if upload.has_body() {
+            caller.authenticate().await?;
+        }
+        let input = Input { client: &caller.client, call: &call, headers, upload, stopping };
         let mut answer = handler(input).await?;
         if let Some(note) = call.note() {
             answer.headers_mut().insert(names::NOTE, note);

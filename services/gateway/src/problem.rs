@@ -107,7 +107,7 @@ impl Problem {
     /// Names the part of the request that it is about.
     #[must_use]
     pub fn at(self, part: &str) -> Self {
-        Self { at: format!("{part}: "), ..self }
+        Self { at: format!("{part}: {}", self.at), ..self }
     }
 
     /// With another advice.

@@ -71,6 +71,11 @@ impl Upload {
         }
     }
 
+    /// Whether there is something to read.
+    pub fn has_body(&self) -> bool {
+        !self.ended
+    }
+
     /// Reads all of it, and decompresses it.
     ///
     /// # Errors

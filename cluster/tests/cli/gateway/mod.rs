@@ -7,6 +7,7 @@ mod bookmarks;
 pub mod client;
 mod description;
 mod keys;
+mod limits;
 mod pages;
 mod placed;
 mod table_reads;

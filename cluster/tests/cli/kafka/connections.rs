@@ -2,11 +2,17 @@
 
 use std::{io::Write as _, net::TcpListener};
 
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, MetadataRequest};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ApiKey, ApiVersionsRequest, JoinGroupRequest, MetadataRequest,
+        join_group_request::JoinGroupRequestProtocol,
+    },
+};
 use quorate_client::Client;
 use tokio::runtime::Runtime;
 
-use super::harness::Gateway;
+use super::harness::{Gateway, text};
 use crate::cluster::{Cluster, TIMEOUT};
 
 #[test]
@@ -34,6 +40,17 @@ fn bad_frames_cost_one_connection_and_are_explained() {
             output.lines().any(|line| line.contains(&from) && line.contains(explanation))
         });
     }
+
+    // A subscription to millions of topics with empty names.
+    let metadata = [&[0, 0][..], &3_000_000_u32.to_be_bytes(), &vec![0; 6_000_000]].concat();
+    let protocol =
+        JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(metadata.into());
+    let join = JoinGroupRequest::default()
+        .with_group_id(text("g").into())
+        .with_session_timeout_ms(10_000)
+        .with_protocol_type(text("consumer"))
+        .with_protocols(vec![protocol]);
+    assert_eq!(bystander.call(5, &join).error_code, ResponseError::GroupMaxSizeReached.code());
 
     // Each of these claims the largest frame, and sends three bytes of it.
     let mut truncated: Vec<_> = (0..100).map(|_| gateway.connect()).collect();

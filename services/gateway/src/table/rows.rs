@@ -17,6 +17,7 @@ use crate::{
     operations::{Input, Operation},
     problem::Problem,
     read::{DEFAULT_LIMIT, MAX_BYTES},
+    shape,
     upload::blocking,
 };
 
@@ -57,7 +58,7 @@ enum Key {
 }
 
 fn keys(body: &[u8]) -> Result<Vec<Bytes>, Problem> {
-    let Lookup { keys } = body::parse(body, "a lookup")?;
+    let Lookup { keys } = body::parse(body, shape::PLAIN, "a lookup")?;
     let bytes = |(number, key): (usize, Key)| match key {
         Key::Text(text) => Ok(text.into()),
         Key::Fields { key, key_base64 } => {

@@ -17,14 +17,15 @@ use uuid::Uuid;
 use super::{
     Answer, code,
     coordinator::Coordinator,
-    group::{Group, Identity, Joined, Synced},
+    group::{CONSUMER, Group, Identity, Joined, Synced},
     names,
     rebalance::Join,
-    stored::{Profile, Protocol},
+    registry::MAX_GROUP_BYTES,
+    stored::{Profile, Protocol, take_topic_count},
     tenure::{coordinator, should_retry_leave, user},
     transactional, unrecorded,
 };
-use crate::call::Call;
+use crate::{call::Call, wire::MAX_ELEMENTS};
 
 /// The maximum is Kafka's default.
 pub(crate) const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1000..=1_800_000;
@@ -72,6 +73,14 @@ pub fn shortened(label: &str) -> &str {
     &label[..end.unwrap_or(0)]
 }
 
+/// A consumer's metadata has an array of its own, which the check of the request's layout doesn't see.
+fn has_too_much_metadata(request: &JoinGroupRequest) -> bool {
+    let all = || request.protocols.iter().map(|protocol| &protocol.metadata[..]);
+    let bytes: usize = all().map(<[u8]>::len).sum();
+    let topics: usize = all().filter_map(|mut metadata| take_topic_count(&mut metadata)).sum();
+    bytes > MAX_GROUP_BYTES || (request.protocol_type.as_str() == CONSUMER && topics > MAX_ELEMENTS)
+}
+
 async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answer<Joined> {
     let labels = request.protocols.iter().map(|protocol| &protocol.name);
     let mut labels = labels.chain([&request.protocol_type]).chain(&request.group_instance_id);
@@ -81,6 +90,8 @@ async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answ
         return Err(Error::InvalidSessionTimeout);
     } else if request.protocols.len() > MAX_PROTOCOLS || labels.any(|l| l.len() > MAX_LABEL_BYTES) {
         return Err(Error::InvalidRequest);
+    } else if has_too_much_metadata(request) {
+        return Err(Error::GroupMaxSizeReached);
     }
     let coordinator = coordinator(call, &request.group_id).await?;
     let protocols = request.protocols.iter().map(|protocol| Protocol {

@@ -126,8 +126,7 @@ impl Profile {
     /// metadata is something else.
     pub fn subscription(&self, protocol_type: &str, protocol: &str) -> Option<BTreeSet<String>> {
         let mut rest = self.metadata(protocol).filter(|_| protocol_type == CONSUMER)?.clone();
-        rest.try_get_i16().ok()?;
-        let count = rest.try_get_u32().ok()?;
+        let count = take_topic_count(&mut rest)?;
         let topic = |_| {
             let length = usize::from(rest.try_get_u16().ok()?);
             let name = (length <= rest.len()).then(|| rest.split_to(length))?;
@@ -135,6 +134,13 @@ impl Profile {
         };
         (0..count).map(topic).collect()
     }
+}
+
+/// Reads a consumer's metadata up to its first topic. `None`: it is too short for the number that it claims.
+pub fn take_topic_count(metadata: &mut impl Buf) -> Option<usize> {
+    metadata.try_get_i16().ok()?;
+    let count = metadata.try_get_u32().ok()? as usize;
+    (count <= metadata.remaining() / size_of::<u16>()).then_some(count)
 }
 
 /// The value of a record.

@@ -1,12 +1,20 @@
 //! Checks the lengths in a request. `kafka_protocol` reserves memory for any length that an array claims, so twelve
-//! bytes could abort the process. A request reaches it only if every array really has its elements, and not too many.
+//! bytes could abort the process. A request reaches it only if every array really has its elements, and not too many,
+//! and if no string is too long.
 
 use std::mem;
 
 use super::apis::Api;
 
 /// Array elements and tagged fields in one request.
-pub(super) const MAX_ELEMENTS: usize = 100_000;
+pub(crate) const MAX_ELEMENTS: usize = 100_000;
+
+/// Kafka's limit for every string, also in the versions whose lengths could express more.
+pub(super) const MAX_TEXT_BYTES: usize = i16::MAX as usize;
+
+/// Handlers compare, copy and quote a topic's name for each of its partitions. So the strings of an array's element
+/// count once for each element of its own arrays, up to this total. Valid names of topics never reach it.
+pub(super) const MAX_REPEATED_BYTES: usize = 320 * MAX_ELEMENTS;
 
 /// No decoded element is larger.
 const ELEMENT_BYTES: usize = 256;
@@ -71,6 +79,12 @@ pub(super) enum Malformed {
     Length,
     #[error("has more than {MAX_ELEMENTS} topics, partitions and other entries; send several")]
     TooMany,
+    #[error("has a string of {0} bytes; the limit is {MAX_TEXT_BYTES}")]
+    TooLong(usize),
+    #[error(
+        "has more than {MAX_REPEATED_BYTES} bytes of names, counting each once for each of its entries; send several"
+    )]
+    TooRepetitive,
 }
 
 pub(super) struct Walk<'a> {
@@ -78,12 +92,15 @@ pub(super) struct Walk<'a> {
     pub version: i16,
     pub compact: bool,
     elements: usize,
-    max_elements: usize,
+    /// The strings so far of the current element of an array. `None` outside arrays.
+    name_bytes: Option<usize>,
+    repeated_bytes: usize,
+    has_limits: bool,
 }
 
 /// Checks a request from the header's client id on, and returns the memory that decoding it can take.
 pub(super) fn check(api: &Api, version: i16, input: &[u8]) -> Result<usize, Malformed> {
-    let mut walk = Walk { input, version, compact: false, elements: 0, max_elements: MAX_ELEMENTS };
+    let mut walk = Walk { has_limits: true, ..Walk::unlimited(input, version, false) };
     // The client id is never compact.
     walk.field(&Field::Text)?;
     walk.compact = api.key.request_header_version(version) >= 2;
@@ -95,7 +112,15 @@ pub(super) fn check(api: &Api, version: i16, input: &[u8]) -> Result<usize, Malf
 impl<'a> Walk<'a> {
     /// For a request that has been checked, or an answer.
     pub fn unlimited(input: &'a [u8], version: i16, compact: bool) -> Self {
-        Self { input, version, compact, elements: 0, max_elements: usize::MAX }
+        Self {
+            input,
+            version,
+            compact,
+            elements: 0,
+            name_bytes: None,
+            repeated_bytes: 0,
+            has_limits: false,
+        }
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8], Malformed> {
@@ -128,7 +153,19 @@ impl<'a> Walk<'a> {
 
     fn count(&mut self, elements: usize) -> Result<(), Malformed> {
         self.elements = self.elements.saturating_add(elements);
-        if self.elements > self.max_elements { Err(Malformed::TooMany) } else { Ok(()) }
+        if self.has_limits && self.elements > MAX_ELEMENTS {
+            return Err(Malformed::TooMany);
+        }
+        Ok(())
+    }
+
+    fn text_length(&mut self) -> Result<usize, Malformed> {
+        let length = self.length(2)?;
+        if self.has_limits && length > MAX_TEXT_BYTES {
+            return Err(Malformed::TooLong(length));
+        }
+        self.name_bytes = self.name_bytes.map(|bytes| bytes + length);
+        Ok(length)
     }
 
     pub fn field(&mut self, field: &Field) -> Result<(), Malformed> {
@@ -136,7 +173,7 @@ impl<'a> Walk<'a> {
             Field::Fixed(length) => length,
             Field::Preset(bytes) => bytes.len(),
             Field::NameOrId(first) if self.version >= first => return self.field(&UUID),
-            Field::Text | Field::NameOrId(_) => self.length(2)?,
+            Field::Text | Field::NameOrId(_) => self.text_length()?,
             Field::Blob => self.length(4)?,
             Field::Values(element) => return self.array(|walk| walk.field(element)),
             Field::Structs(fields) => return self.array(|walk| walk.structure(fields)),
@@ -160,7 +197,18 @@ impl<'a> Walk<'a> {
     ) -> Result<(), Malformed> {
         let length = self.length(4)?;
         self.count(length)?;
-        (0..length).try_for_each(|_| element(self))
+        let name_bytes = self.name_bytes;
+        let repeated = length.saturating_mul(name_bytes.unwrap_or(0));
+        self.repeated_bytes = self.repeated_bytes.saturating_add(repeated);
+        if self.has_limits && self.repeated_bytes > MAX_REPEATED_BYTES {
+            return Err(Malformed::TooRepetitive);
+        }
+        for _ in 0..length {
+            self.name_bytes = Some(0);
+            element(self)?;
+        }
+        self.name_bytes = name_bytes;
+        Ok(())
     }
 
     fn structure(&mut self, fields: &[Field]) -> Result<(), Malformed> {

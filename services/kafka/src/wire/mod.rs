@@ -4,6 +4,8 @@
 mod apis;
 mod frame;
 mod layout;
+#[cfg(test)]
+mod limit_tests;
 mod outgoing;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,7 @@ use kafka_protocol::{
 pub(crate) use self::{
     apis::{OFFSETS_BY_ID_SINCE, api_versions},
     frame::{Budget, Frame, MAX_FRAME_BYTES},
+    layout::MAX_ELEMENTS,
     outgoing::Outgoing,
     translate::{id_as_name, id_in_name},
 };

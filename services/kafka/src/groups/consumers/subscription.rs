@@ -13,7 +13,6 @@ use crate::{groups::group::ENTRY_BYTES, refusal::Refusal};
 const REFRESH: Duration = Duration::from_secs(5);
 /// A regular expression needs a list of all topics.
 const PATTERN_REFRESH: Duration = Duration::from_secs(10);
-const MAX_PATTERN_BYTES: usize = 32 << 10;
 const MAX_COMPILED_BYTES: usize = 4 << 20;
 const TOPIC_BYTES: usize = 64;
 const LENGTH_BYTES: usize = 4;
@@ -90,13 +89,6 @@ impl Resolved {
 
 /// A regular expression in RE2's syntax, which has to match a topic's whole name. Matching takes linear time.
 pub fn compile(pattern: &str) -> Result<Regex, Refusal> {
-    if pattern.len() > MAX_PATTERN_BYTES {
-        let message = format!(
-            "the regular expression has {} bytes, but at most {MAX_PATTERN_BYTES} are allowed",
-            pattern.len()
-        );
-        return Err(Refusal::new(InvalidRegularExpression, message));
-    }
     let build = |pattern: &str| {
         // Topics' names are ASCII.
         let built =

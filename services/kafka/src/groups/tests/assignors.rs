@@ -108,7 +108,7 @@ fn a_regular_expression_matches_whole_names() {
     ] {
         assert_eq!(compile(pattern).unwrap().is_match(name.as_bytes()), matches, "{pattern}");
     }
-    for invalid in ["a)|(b", "(?=a)", "(a{999}){999}", &"a".repeat(40_000)] {
+    for invalid in ["a)|(b", "(?=a)", "(a{999}){999}"] {
         assert_eq!(compile(invalid).unwrap_err().error, InvalidRegularExpression);
     }
 }
