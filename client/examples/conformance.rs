@@ -315,10 +315,7 @@ async fn work(client: &Client, work: Work) -> Result<Value> {
             let (offset, value) = (record.offset, text(&record.record.value));
             if work.fail.contains(&value) {
                 let error = format!("cannot process {value}");
-                let moved = consumer.fail(&delivery, offset, &error, Duration::ZERO).await?;
-                if moved.is_none() && !work.shared {
-                    break;
-                }
+                consumer.fail(&delivery, offset, &error, Duration::ZERO).await?;
             } else {
                 consumer.done_with(&delivery, offset..offset + 1);
                 done.push(value);

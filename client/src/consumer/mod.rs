@@ -72,14 +72,14 @@ pub struct Delivery {
     ordered: bool,
     lost: Lost,
     origin: Arc<Origin>,
-    /// In a topic, the first record that was given back.
+    /// On an ordered cursor, the first record that was given back. All deliveries of a claim share it.
     returned: Arc<AtomicU64>,
     state: Bytes,
 }
 
 impl Delivery {
     /// The records, one by one. They end early if the claim is lost, because another worker then has the rest.
-    /// In a topic, they also end when one is given back, so that no later record overtakes it.
+    /// On an ordered cursor or a topic, they also end when one is given back, so that no later record overtakes it.
     pub fn records(&self) -> impl Iterator<Item = Result<ReadRecord>> + Send + use<> {
         let lost = self.lost.clone();
         let returned = self.returned.clone();
@@ -294,7 +294,7 @@ impl Consumer {
         if offsets.is_empty() {
             return;
         }
-        if self.settings.is_topic {
+        if delivery.ordered {
             delivery.returned.fetch_min(offsets.start, Ordering::Relaxed);
         }
         self.keeper(delivery).back(delivery.claim, offsets, delay);

@@ -1,6 +1,10 @@
 //! Claiming records, and reading those that were claimed.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use super::{Consume, Delivery, Origin, claimant::Claimant};
 use crate::{
@@ -42,6 +46,8 @@ pub(super) enum Work {
         suspects_end: u64,
         /// Read, and not delivered yet.
         unread: Option<ReadBatch>,
+        /// The first record that the program has given back.
+        returned: Arc<AtomicU64>,
     },
     /// What was handed to this worker.
     Shared {
@@ -105,6 +111,7 @@ impl Claimant {
                     deliveries: first.deliveries,
                     suspects_end: if is_last { first.from_offset + SUSPECTS } else { 0 },
                     unread: None,
+                    returned: Arc::new(u64::MAX.into()),
                 }
             }
             Some(_) => Work::Shared {
@@ -166,7 +173,7 @@ impl Claimant {
                     }
                 }
             }
-            Work::Ordered { claim, tailer, first, deliveries, suspects_end, unread } => {
+            Work::Ordered { claim, tailer, first, deliveries, suspects_end, unread, returned } => {
                 let Some(rest) = unread else {
                     match tailer.next().await? {
                         TailEvent::Batch(batch) => *unread = Some(batch),
@@ -198,7 +205,7 @@ impl Claimant {
                     ordered: true,
                     lost,
                     origin: self.origin.clone(),
-                    returned: Arc::new(u64::MAX.into()),
+                    returned: returned.clone(),
                     state: self.state.clone(),
                 }));
             }

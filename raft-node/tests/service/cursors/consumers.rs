@@ -58,6 +58,22 @@ async fn giving_back_an_old_delivery_does_not_stop_the_next_claim() {
 }
 
 #[tokio::test]
+async fn a_failed_record_ends_the_later_deliveries_of_its_ordered_claim() {
+    let (_cluster, client) = alone().await;
+    append(&client, 0..3).await;
+    let mut consumer = client.consume("{t}in", "c").open().await.expect("a consumer");
+    let earlier = next(&mut consumer).await;
+    let failed = next(&mut consumer).await;
+    let later = next(&mut consumer).await;
+    consumer.fail(&failed, 1, "no", Duration::ZERO).await.expect("it is given back");
+    assert_eq!(earlier.records().count(), 1);
+    assert_eq!(later.records().count(), 0);
+    for _ in 0..3 {
+        assert_eq!(next(&mut consumer).await.records().count(), 1, "the next claim has all");
+    }
+}
+
+#[tokio::test]
 async fn missed_records_add_up_until_the_program_asks() {
     let (_cluster, client) = alone().await;
     let consume = || client.consume("{t}in", "c").shared().open();
