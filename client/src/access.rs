@@ -101,8 +101,10 @@ impl Client {
 
 impl Admin {
     /// Returns the permissions of the principal `name`, or of all principals (`None`). Needs the permission `access`.
+    /// From release 0.10.0 of the node on, the answer has every change that was acknowledged before the call.
     ///
     /// # Errors
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable) if this node is behind, or group 0 has no leader
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if no rule allows it
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs an older release
     pub async fn access(&self, name: Option<&str>) -> Result<GetAccessResponse> {

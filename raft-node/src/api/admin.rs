@@ -220,6 +220,8 @@ impl AdminService for Admin {
             |admin, caller, request, deadline| placement::change(&admin.context, caller, request, deadline);
         get_access(GetAccessRequest) -> GetAccessResponse =
             |admin, caller, request, deadline| admin.get_access(caller, request, deadline);
+        explain_access(ExplainAccessRequest) -> ExplainAccessResponse =
+            |admin, _, request, deadline| admin.explain_access(request, deadline);
         trigger_snapshot(TriggerSnapshotRequest) -> TriggerSnapshotResponse =
             |admin, _, request, deadline| admin.snapshot(request, deadline);
         mark_digest(MarkDigestRequest) -> MarkDigestResponse =
@@ -263,14 +265,6 @@ impl AdminService for Admin {
     ) -> Result<Response<wire::RecentResponse>, Status> {
         let (caller, _, _) = open(&self.context, request).await?;
         Ok(Response::new(self.recent(&caller).await?))
-    }
-
-    async fn explain_access(
-        &self,
-        request: Request<wire::ExplainAccessRequest>,
-    ) -> Result<Response<wire::ExplainAccessResponse>, Status> {
-        let (_, request, _) = open(&self.context, request).await?;
-        Ok(Response::new(self.explain_access(&request)?))
     }
 
     async fn who_am_i(

@@ -10,13 +10,14 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{AccessToken, Client};
+use quorate_client::{AccessToken, Client, copy::InspectRequest};
 use quorate_local::until;
 use quorate_proto::{
     admin::v1::{
         ChangeAccessRequest, ChangeAccessResponse, ExplainAccessRequest, GetAccessRequest,
         MarkDigestRequest, OpenPort, Principal, Rule, StatusRequest, Token,
     },
+    copy::v1::copy_service_client::CopyServiceClient,
     v1::{
         AppendConditions, AppendMultiRequest, AppendRequest, AppendStreamRequest, CreateLogRequest,
         DescribeLogRequest, ErrorDetail, ErrorKind, Level, ListLogsRequest, OnUnmet, Producer,
@@ -33,7 +34,9 @@ use super::{
     cluster::{Cluster, detail},
     create,
     levels::consistency,
-    part, refused,
+    part,
+    proxy::Proxy,
+    refused,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -340,6 +343,38 @@ async fn a_revocation_ends_what_runs_and_holds_on_every_node() {
 }
 
 /// A refusal is the same whatever the log is like, and whether it exists.
+#[tokio::test]
+async fn a_node_that_has_missed_a_change_does_not_show_its_principals() {
+    let (cluster, proxies) = Cluster::start_behind(3, "", Proxy::start).await;
+    let leader = cluster.leader().await;
+    let behind = (leader + 1) % 3;
+    cluster.wait_for(behind, "raises its level", |status| status.level >= 3).await;
+    proxies[behind].cut().await;
+    let add = ChangeAccessRequest {
+        set: vec![principal("shop", &[("read", "orders")])],
+        enforced: Some(false),
+        allow_partial: true,
+        ..ChangeAccessRequest::default()
+    };
+    cluster.admin(cluster.leader().await).change_access(add).await.expect("a majority has it");
+
+    let table = async || cluster.admin(behind).get_access(GetAccessRequest::default()).await;
+    refused(table().await, ErrorKind::Unavailable);
+    let question = ExplainAccessRequest {
+        name: "shop".to_owned(),
+        action: "read".to_owned(),
+        log: "orders".to_owned(),
+    };
+    refused(cluster.admin(behind).explain_access(question).await, ErrorKind::Unavailable);
+    let mut archiver = CopyServiceClient::connect(cluster.url(behind)).await.expect("it runs");
+    let rules = InspectRequest { patterns: Vec::new(), with_rules: true };
+    refused(archiver.inspect(rules).await, ErrorKind::Unavailable);
+
+    proxies[behind].reconnect();
+    let table = until(TIMEOUT, table).await.expect("it catches up").into_inner();
+    assert_eq!(table.principals.len(), 1);
+}
+
 #[tokio::test]
 async fn a_refusal_tells_nothing_about_the_log() {
     let (cluster, leader) = closed("").await;

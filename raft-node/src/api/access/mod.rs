@@ -9,7 +9,7 @@
 //! - `uses`: the credentials in use that expire soon.
 //! - `needs`: the permissions that a request needs; `refusals`: what a caller without them is told.
 //! - `table`: the principals of the cluster, as this node has applied them.
-//! - `outdated`: refusals by rules that may lack the latest change.
+//! - `outdated`: gets the latest rules before they refuse a call, or are shown.
 //! - `quota`: how much a principal appends.
 //! - `copy`: copies changes from group 0 to the other groups.
 //! - `ports`: which ports are open to everyone.

@@ -1,7 +1,8 @@
-//! Refusals that may only mean that a copy of the rules is outdated.
+//! Answers that must not rest on an outdated copy of the rules.
 //!
 //! Callers don't retry `NOT_AUTHENTICATED` or `NOT_ALLOWED`. So a node sends them only if its rules
-//! include every change that was acknowledged before the call. Calls that are allowed never wait.
+//! include every change that was acknowledged before the call. Calls that are allowed never wait,
+//! except for those that show the rules: administrators decide from them what to revoke or copy.
 
 use std::{sync::Arc, time::Duration};
 
@@ -70,14 +71,28 @@ impl Access {
         ))
     }
 
-    /// Waits until this node has applied all changes of the rules that were acknowledged so far.
-    /// If that fails, the error quotes `refusal`, which is the answer of the present rules.
-    pub(super) async fn catch_up(
+    /// The table with every change that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` if this node can't get it.
+    pub(super) async fn latest_table(
         &self,
         context: &Context,
-        refusal: &ApiError,
         deadline: Deadline,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Arc<Table>, ApiError> {
+        if self.apply_latest(context, deadline).await {
+            return self.table(context);
+        }
+        Err(ApiError::of(
+            ErrorKind::Unavailable,
+            "this node can't prove that it has the latest principals, because it is catching up or \
+             group 0 has no leader. Try again, or ask another node",
+        ))
+    }
+
+    /// Waits until this node has applied all changes of the rules that were acknowledged so far.
+    /// False if that takes too long.
+    async fn apply_latest(&self, context: &Context, deadline: Deadline) -> bool {
         let reader = &context.replicas.first().reader;
         let asked = reader.freshness().now();
         let applied = async {
@@ -86,8 +101,23 @@ impl Access {
                 Err(_) => false,
             }
         };
-        if runtime::timeout(CATCH_UP_WITHIN.min(deadline.left()), applied).await.unwrap_or(false) {
+        let limit = CATCH_UP_WITHIN.min(deadline.left());
+        let is_applied = runtime::timeout(limit, applied).await.unwrap_or(false);
+        if is_applied {
             self.record_proof(asked);
+        }
+        is_applied
+    }
+
+    /// Gets the latest rules. If that fails, the error quotes `refusal`, which is the answer of the
+    /// present rules.
+    pub(super) async fn catch_up(
+        &self,
+        context: &Context,
+        refusal: &ApiError,
+        deadline: Deadline,
+    ) -> Result<(), ApiError> {
+        if self.apply_latest(context, deadline).await {
             return Ok(());
         }
         Err(ApiError::of(

@@ -1,4 +1,4 @@
-//! The RPCs that show principals.
+//! The RPCs that show principals. All but `WhoAmI` are linearizable.
 
 use std::time::Duration;
 
@@ -61,11 +61,12 @@ fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principa
 
 impl Caller {
     /// The principals without their tokens, for a caller that may read the audit log.
-    pub(in crate::api) fn read_rules(
+    pub(in crate::api) async fn read_rules(
         &self,
         context: &Context,
+        deadline: Deadline,
     ) -> Result<wire::GetAccessResponse, ApiError> {
-        let table = context.access.table(context)?;
+        let table = context.access.latest_table(context, deadline).await?;
         let principals = table.principals.iter().map(|(name, principal)| wire::Principal {
             tokens: Vec::new(),
             ..wire_principal(name, principal)
@@ -87,6 +88,11 @@ impl Admin {
         request: wire::GetAccessRequest,
         deadline: Deadline,
     ) -> Result<wire::GetAccessResponse, ApiError> {
+        let table = match caller.relayed {
+            // The other node takes only the stored bytes from this answer.
+            Some(_) => self.context.access.table(&self.context)?,
+            None => self.context.access.latest_table(&self.context, deadline).await?,
+        };
         let errand = Errand::new(
             &self.context,
             &caller,
@@ -112,7 +118,6 @@ impl Admin {
                 (self.context.replicas.local_groups(), Vec::new())
             }
         };
-        let table = self.context.access.table(&self.context)?;
         let wanted = |name: &str| request.name.is_empty() || request.name == name;
         let found = table.principals.iter().filter(|(name, _)| wanted(name.as_str()));
         let principals = found.map(|(name, principal)| {
@@ -176,9 +181,10 @@ impl Admin {
         })
     }
 
-    pub(in crate::api) fn explain_access(
+    pub(in crate::api) async fn explain_access(
         &self,
-        request: &wire::ExplainAccessRequest,
+        request: wire::ExplainAccessRequest,
+        deadline: Deadline,
     ) -> Result<wire::ExplainAccessResponse, ApiError> {
         let wanted = wire::Rule { actions: vec![request.action.clone()], logs: "*".to_owned() };
         let action = rule(&wanted)?.actions.iter().next().expect("a rule has an action");
@@ -188,7 +194,7 @@ impl Admin {
         } else if action.concerns_logs() {
             return Err(ApiError::invalid(format!("{action} concerns logs: name one")));
         }
-        let table = self.context.access.table(&self.context)?;
+        let table = self.context.access.latest_table(&self.context, deadline).await?;
         let name = PrincipalName::new(&request.name)?;
         let principal = table.principals.get(&name).ok_or_else(|| {
             ApiError::invalid(format!("no principal is named {:?}", request.name))

@@ -94,9 +94,13 @@ pub(super) async fn inspect(
     context: &Context,
     caller: Caller,
     request: InspectRequest,
-    _: Deadline,
+    deadline: Deadline,
 ) -> Result<InspectResponse, ApiError> {
     checked(request.patterns.clone())?;
+    let rules = match request.with_rules {
+        true => Some(caller.read_rules(context, deadline).await?),
+        false => None,
+    };
     let asked: Vec<Logs> = request.patterns.iter().flat_map(|text| Logs::parse(text)).collect();
     let wall_ms = context.access.wall_ms();
     let mut archives = Vec::new();
@@ -110,7 +114,6 @@ pub(super) async fn inspect(
             });
         }
     }
-    let rules = request.with_rules.then(|| caller.read_rules(context)).transpose()?;
     Ok(InspectResponse { wall_ms, archives, rules })
 }
 
