@@ -131,8 +131,9 @@ pub struct ShowArgs {
     The new certificate has the same identity as the old one, and a new key; both files are \
     replaced, and keep their owner and permissions. Nodes reload them within seconds, and clients \
     for their next connection. The old certificate stays valid until it expires or is revoked. \
-    A certificate that a revocation list in its directory (*.crl) names is refused. This command \
-    doesn't ask the cluster, so it doesn't know of quorate cert revoke.")]
+    A certificate that is revoked, in the cluster or by a list in its directory (*.crl), is left \
+    out, and the exit code is 1. Asking the cluster needs the permission access. If the cluster \
+    can't be asked, a client's certificate is renewed with a warning.")]
 pub struct RenewArgs {
     /// Certificates, with their keys next to them; ca.pem has to be in the same directory
     #[arg(required = true, value_name = "FILE")]
@@ -152,8 +153,8 @@ pub struct RenewArgs {
     quorate cert check /etc/quorate/node-1.pem --min-days 30\n\n\
     The exit code is 1 if something is wrong. The list shows which authority issued each \
     certificate: an old authority can be removed from ca.pem when no certificate in use is from \
-    it. Revocation lists in a certificate's directory (*.crl) are checked, but not the \
-    revocations that quorate cert revoke has stored in the cluster.")]
+    it. Revocations are looked up in the lists in a certificate's directory (*.crl), and in the \
+    cluster, which needs the permission access. If the cluster can't be asked, there is a warning.")]
 pub struct CheckArgs {
     /// Certificates, with their keys next to them [default: all in certs if it exists, otherwise
     /// those that quorate-node init created]

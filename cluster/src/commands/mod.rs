@@ -44,16 +44,14 @@ use crate::args::{
 };
 
 /// The subcommands that are printed without the options of a cluster.
-const WITHOUT_CLUSTER: [&str; 16] = [
+const WITHOUT_CLUSTER: [&str; 14] = [
     "archive accept-gap",
     "archive status",
     "archive verify",
     "bench",
-    "cert check",
     "cert client",
     "cert init",
     "cert node",
-    "cert renew",
     "cert show",
     "completions",
     "config",
@@ -78,7 +76,8 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
             return drill::archive(&args, output);
         }
         Command::Cert(args) if !matches!(args.command, CertCommand::Revoke(_)) => {
-            return cert::run(&args.command, output);
+            target::install(Target::of(&cli.global), subcommands_with_cluster);
+            return cert::run(&args.command, &cli.global, output);
         }
         Command::Completions { shell } => completions(shell, output)?,
         Command::Manual { dir } => clap_mangen::generate_to(Cli::command(), &dir)

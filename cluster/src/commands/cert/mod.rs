@@ -1,19 +1,25 @@
-//! `quorate cert`: the certificates of a cluster. Only `revoke` needs a node.
+//! `quorate cert`: the certificates of a cluster. Only `revoke` needs a node; `check` and `renew` ask
+//! one if they can.
 //!
 //! - `files`: reading and writing PEM files.
 //! - `lists`: whether a revocation list names a certificate.
+//! - `renew`: replaces certificates that are not revoked.
 //! - `report`: what certificates say, and whether they fit together.
 //! - `revoke`: revokes a client's certificate in the cluster.
+//! - `standing`: whether a certificate is revoked, on a list or in the cluster.
 
 pub mod files;
 mod lists;
+mod renew;
 mod report;
 pub mod revoke;
+mod standing;
 
 use std::path::{Path, PathBuf};
 
 use quorate_kit::{
     exit::{Exit, Failure},
+    options::Global,
     output::Output,
     shell,
 };
@@ -21,25 +27,22 @@ use quorate_tls::{
     authority::{Authority, AuthorityError, Issued, Wanted},
     identity::{Identity, NoIdentity},
     material::date,
-    presented::CertificateId,
 };
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::files::Pair;
-use crate::args::{CertCommand, InitArgs, Issuing, RenewArgs};
+use self::{files::Pair, standing::Revocations};
+use crate::args::{CertCommand, InitArgs, Issuing};
 
 /// The name of the file with the authorities, next to the certificates.
 const AUTHORITIES: &str = "ca.pem";
-
-/// The shortest renewal without `--days`.
-const YEAR: u32 = 365;
 
 /// Runs a command that needs no node.
 ///
 /// # Errors
 /// A file can't be used or written, or what is wanted can't be issued.
-pub fn run(command: &CertCommand, output: Output) -> Result<Exit, Failure> {
+pub fn run(command: &CertCommand, global: &Global, output: Output) -> Result<Exit, Failure> {
+    let revocations = Revocations::new(global, output);
     match command {
         CertCommand::Init(args) => init(args, output)?,
         CertCommand::Node(args) => {
@@ -53,8 +56,8 @@ pub fn run(command: &CertCommand, output: Output) -> Result<Exit, Failure> {
             issue(&args.issuing, &name, identity, &args.addresses, output)?;
         }
         CertCommand::Show(args) => report::show(args, output)?,
-        CertCommand::Renew(args) => renew(args, output)?,
-        CertCommand::Check(args) => return report::check(args, output),
+        CertCommand::Renew(args) => renew::run(args, &revocations, output)?,
+        CertCommand::Check(args) => return report::check(args, &revocations, output),
         CertCommand::Revoke(_) => unreachable!("it runs with a cluster"),
     }
     Ok(Exit::Ok)
@@ -139,66 +142,6 @@ fn issue(
             written.id
         )
     })
-}
-
-/// A new certificate that is not written yet.
-struct Renewed {
-    cluster_id: Uuid,
-    pair: Pair,
-    issued: Issued,
-    days: u32,
-    old_id: CertificateId,
-}
-
-fn renew(args: &RenewArgs, output: Output) -> Result<(), Failure> {
-    let mut renewed = Vec::new();
-    // Everything is read and issued before the first file is replaced.
-    for file in &args.files {
-        let old = files::certificates(file)?.swap_remove(0).1;
-        let dir = files::dir(file);
-        let identity = old.identity.ok_or_else(|| {
-            let what =
-                if old.is_authority { "is an authority's" } else { "names no node or client" };
-            Failure::refused(format!("{}: the certificate {what}", file.display()))
-                .advise("renew it where it was issued; quorate cert init makes a new authority")
-        })?;
-        if let Some(list) = lists::revoking(file, &dir.join(AUTHORITIES))? {
-            return Err(Failure::refused(format!(
-                "{}: the certificate is revoked in {}; nothing was renewed",
-                file.display(),
-                list.display()
-            ))
-            .advise(
-                "leave it out, or delete it. If its owner is to have access again, issue a new one \
-                 with quorate cert client or quorate cert node, and --force",
-            ));
-        }
-        let addresses = old.addresses.iter().map(ToString::to_string);
-        let addresses = old.names.iter().cloned().chain(addresses).collect();
-        let issuer = Issuer::open(dir, args.authority_key.as_deref())?;
-        let cluster_id = identity.cluster();
-        let before = u32::try_from((old.not_after - old.not_before) / 86_400).unwrap_or(YEAR);
-        let days = args.days.unwrap_or(before.clamp(YEAR, 36_500));
-        let mut issued = issuer.issue(&Wanted { identity, addresses, days })?;
-        if files::certificates(file)?.len() > 1 {
-            // New nodes recognise the cluster by the authorities that a node shows.
-            issued.certificate.push_str(&issuer.authorities);
-        }
-        renewed.push(Renewed { cluster_id, pair: Pair::of(file), issued, days, old_id: old.id });
-    }
-    let (mut written, mut lines) = (Vec::new(), String::new());
-    for Renewed { cluster_id, pair, issued, days, old_id } in renewed {
-        pair.write(&issued, true)?;
-        let new = Written::of(cluster_id, pair)?;
-        let file = new.certificate.display();
-        lines += &format!(
-            "renewed {file}, {}; its id was {old_id}, and is {}\n",
-            new.validity(days),
-            new.id
-        );
-        written.push(new);
-    }
-    output.answer(&written, || lines)
 }
 
 /// The authority in a directory.

@@ -23,7 +23,7 @@ use serde::Serialize;
 use super::{
     AUTHORITIES,
     files::{self, Pair},
-    lists,
+    standing::{Revocations, Standing},
 };
 use crate::args::{CheckArgs, ShowArgs};
 
@@ -156,6 +156,8 @@ struct Row {
     authority: Option<String>,
     days_left: i64,
     problem: Option<String>,
+    /// Set if it is not known whether the certificate is revoked.
+    warning: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -174,7 +176,11 @@ struct AuthorityRow {
 ///
 /// # Errors
 /// There is nothing to check, or a file can't be read.
-pub fn check(args: &CheckArgs, output: Output) -> Result<Exit, Failure> {
+pub fn check(
+    args: &CheckArgs,
+    revocations: &Revocations<'_>,
+    output: Output,
+) -> Result<Exit, Failure> {
     let files =
         if args.files.is_empty() { all_in(&files::usual_dir())? } else { args.files.clone() };
     let mut checked = Checked { certificates: Vec::new(), authorities: Vec::new() };
@@ -209,8 +215,15 @@ pub fn check(args: &CheckArgs, output: Output) -> Result<Exit, Failure> {
         let too_short = days_left < i64::from(args.min_days);
         let soon =
             || format!("it is valid for {days_left} more days: renew it with quorate cert renew");
-        let revoked = lists::revoking(file, &authorities)?
-            .map(|list| format!("it is revoked in {}", list.display()));
+        let mut revoked = None;
+        let mut warning = None;
+        match revocations.standing(file, &authorities)? {
+            Standing::NotRevoked => {}
+            Standing::Revoked(how) => revoked = Some(format!("it is {how}")),
+            Standing::Unknown(why) => {
+                warning = Some(format!("can't tell whether it is revoked: {why}"));
+            }
+        }
         checked.certificates.push(Row {
             file: file.clone(),
             identity: leaf.identity.as_ref().map(ToString::to_string),
@@ -219,6 +232,7 @@ pub fn check(args: &CheckArgs, output: Output) -> Result<Exit, Failure> {
             problem: revoked
                 .or_else(|| problem(file, authorities))
                 .or_else(|| too_short.then(soon)),
+            warning,
         });
     }
     output.answer(&checked, || table(&checked, output.color))?;
@@ -290,8 +304,8 @@ fn table(checked: &Checked, color: bool) -> String {
     }
     let mut text = table.render(color);
     for row in &checked.certificates {
-        if let Some(problem) = &row.problem {
-            text += &format!("! {}: {problem}\n", row.file.display());
+        for remark in row.problem.iter().chain(&row.warning) {
+            text += &format!("! {}: {remark}\n", row.file.display());
         }
     }
     for row in &checked.authorities {

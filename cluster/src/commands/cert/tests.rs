@@ -29,7 +29,10 @@ impl Dir {
         let line = format!("quorate cert {line}").replace("DIR", self.0.path().to_str().unwrap());
         let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
         let Command::Cert(args) = cli.command else { panic!("{line}") };
-        run(&args.command, OUTPUT)
+        // Not the cluster of the user who runs the tests.
+        let profile = Some("/dev/null".into());
+        let global = Global { given_endpoints: None, ca: None, profile, ..cli.global };
+        run(&args.command, &global, OUTPUT)
     }
 
     fn ok(&self, line: &str) {

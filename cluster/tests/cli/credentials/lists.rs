@@ -15,7 +15,8 @@ fn a_certificate_on_a_list_is_reported_and_not_renewed() {
         fs::copy(stored.join(name), dir.path().join(name)).unwrap();
     }
     let fails = |command: &str, file: &str| {
-        let mut cert = program("127.0.0.1:1", &["cert", command, file]);
+        let mut cert = program("", &["cert", command, file]);
+        cert.env_remove("QUORATE_ENDPOINTS");
         let output = cert.current_dir(dir.path()).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         text(&output.stdout) + &text(&output.stderr)
@@ -25,7 +26,7 @@ fn a_certificate_on_a_list_is_reported_and_not_renewed() {
         assert!(lost.contains("is revoked in ./revoked.crl"), "{lost}");
         // This one lacks only a key.
         let kept = fails(command, "client-kept.pem");
-        assert!(kept.contains(".key") && !kept.contains("revoked"), "{kept}");
+        assert!(kept.contains(".key") && !kept.contains("revoked in"), "{kept}");
     }
 
     fs::write(dir.path().join("other.crl"), "no list").unwrap();

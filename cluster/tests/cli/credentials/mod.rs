@@ -2,6 +2,7 @@
 
 mod expiry;
 mod lists;
+mod renewal;
 mod revocation;
 mod year;
 

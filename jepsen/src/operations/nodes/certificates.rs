@@ -90,7 +90,9 @@ async fn renew_clients(operator: &Operator<'_>, authority_key: &Path) -> Result<
     let site = &operator.site;
     for entry in fs::read_dir(site.own(""))?.collect::<Result<Vec<_>, _>>()? {
         let file = entry.path();
-        let is_of_client = entry.file_name().to_string_lossy().starts_with("client-");
+        let name = entry.file_name().to_string_lossy().into_owned();
+        // The guests' certificates are revoked, so `cert renew` would refuse them.
+        let is_of_client = name.starts_with("client-") && !name.starts_with("client-guest-");
         if is_of_client && file.extension().is_some_and(|suffix| suffix == "pem") {
             site.renew_certificate(operator.order[0], &file, authority_key).await?;
         }
