@@ -124,7 +124,9 @@ pub struct ConsumeArgs {
     quorate redrive mails-failed\n  \
     quorate redrive mails-failed --to mails --limit 10\n\n\
     Each dead letter is appended to its log as a new record, without the dead-letter headers, so \
-    every cursor of that log gets it. A cursor named redrive on the dead-letter log tracks \
+    every cursor of that log gets it; the command names the other cursors. It stops at a dead \
+    letter for a table or a compacted topic, unless --overwrite names that. \
+    A cursor named redrive on the dead-letter log tracks \
     progress, so each record is sent once, even if this command is interrupted and run again. Dead \
     letters that were restored with --prefix go to the restored copy of their log. For a \
     partition in another group, an interruption can make the next run repeat the last records.")]
@@ -138,7 +140,11 @@ pub struct RedriveArgs {
     /// Send at most this many
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// Only show how many would be sent to each log
+    /// Also send to this table or compacted topic, where a dead letter undoes the later changes of
+    /// its key; can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub overwrite: Vec<String>,
+    /// Only show how many would be sent to each log, and which other cursors would get them
     #[arg(long)]
     pub dry_run: bool,
 }

@@ -111,3 +111,60 @@ fn a_move_is_reported_counted_and_sent_back_once() {
     assert!(cluster.fails(&words("redrive dead"), 1).contains("--to LOG"));
     assert_eq!(cluster.ok(&words("redrive dead --to two")), "sent 1 to two\n");
 }
+
+/// Appends to the log `dead` what a worker of this cursor moves there: the key `ada` with the value `old`.
+fn add_dead_letter(cluster: &Cluster, log: &str, cursor: &str) {
+    let headers = json!({"dead-letter-log": log, "dead-letter-cursor": cursor});
+    let letter = json!({"key": "ada", "value": "old", "headers": headers}).to_string();
+    let append = words("append dead --create --format json");
+    assert!(cluster.quorate_with(&append, letter.as_bytes()).status.success());
+}
+
+#[test]
+fn redrive_changes_a_table_or_a_compacted_topic_only_if_it_is_named() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&words("log create balances --table"));
+    cluster.ok(&words("topic create users --partitions 4 --table"));
+    for (name, log) in [("balances", "balances"), ("users", "users/1")] {
+        cluster.ok(&["put", name, "ada", "new"]);
+        add_dead_letter(&cluster, log, "index");
+        for options in ["", "--dry-run", "--overwrite other", &format!("--to {log}")] {
+            let refusal = cluster.fails(&words(&format!("redrive dead {options}")), 1);
+            assert!(refusal.contains(&format!("--overwrite={name}\n")), "{refusal}");
+        }
+        assert_eq!(cluster.ok(&["get", name, "ada"]), "new\n");
+        cluster.ok(&["redrive", "dead", "--overwrite", name]);
+        assert_eq!(cluster.ok(&["get", name, "ada"]), "old\n");
+    }
+
+    // The log of a topic that has stopped compacting is still a table, but its records get no rows.
+    cluster.ok(&words("topic configure users --set cleanup.policy=delete"));
+    add_dead_letter(&cluster, "users/1", "index");
+    add_dead_letter(&cluster, "balances", "index");
+    assert_eq!(cluster.json(&words("redrive dead"))["sent"], json!({"users/1": 1}));
+}
+
+#[test]
+fn redrive_names_the_other_cursors_that_get_a_record() {
+    let cluster = Cluster::secured_as("4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10", 1);
+    let others = |options: &str| {
+        cluster.json(&words(&format!("redrive dead {options}")))["other_cursors"].take()
+    };
+    cluster.ok(&words("log create orders"));
+    cluster.ok(&words("cursor move orders mailing --to end"));
+    cluster.ok(&words("cursor move orders _progress.import --to end"));
+    add_dead_letter(&cluster, "orders", "mailing");
+    assert_eq!(others("--dry-run"), json!({"orders": []}));
+
+    cluster.ok(&words("cursor move orders billing --to end"));
+    add_dead_letter(&cluster, "orders", "billing");
+    assert_eq!(others("--dry-run"), json!({"orders": ["billing", "mailing"]}));
+    let sent = cluster.quorate(&words("redrive dead --limit 1"));
+    assert!(text(&sent.stderr).contains("processed them before: billing\n"), "{sent:?}");
+
+    let token = cluster.path("token").display().to_string();
+    cluster.ok(&words("access add sender --allow read:dead --allow append:orders"));
+    cluster.ok(&["access", "token", "sender", "--save", &token]);
+    assert_eq!(others(&format!("--token-file {token}")), json!({"orders": null}));
+    assert_eq!(cluster.next_offset("orders"), 2);
+}

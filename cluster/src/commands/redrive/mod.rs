@@ -1,13 +1,14 @@
 //! `quorate redrive`: sends dead letters back. Each append also advances a cursor of the dead-letter log, so no
 //! record is sent twice.
 
+mod destination;
 mod restored;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, BatchBuilder, ClaimOptions, Client, Consistency,
-    CursorMode, CursorPlace, DeadLetter, Error, ErrorKind, LogInfo, ProducerId, ReadRecord,
+    CursorMode, CursorPlace, DeadLetter, Error, ErrorKind, LogInfo, ReadRecord,
 };
 use quorate_kit::{
     exit::{Failure, interrupt},
@@ -17,6 +18,7 @@ use quorate_kit::{
 };
 use serde_json::json;
 
+use self::destination::Destination;
 use super::consume::worker_name;
 use crate::args::RedriveArgs;
 
@@ -31,6 +33,8 @@ struct Step {
     to: String,
     from_offset: u64,
     batch: BatchBuilder,
+    /// See [`Destination::failed_at`].
+    failed_at: BTreeSet<Option<String>>,
 }
 
 struct Redrive<'a> {
@@ -38,8 +42,8 @@ struct Redrive<'a> {
     client: &'a Client,
     /// `None` in a dry run.
     claim: Option<Acknowledgement>,
-    /// For each log: the producer, its next sequence, and how many records were sent.
-    sent: BTreeMap<String, (ProducerId, u64, u64)>,
+    /// By the name of the log.
+    destinations: BTreeMap<String, Destination>,
     /// For each log that a header has named, the log that gets its records.
     queues: BTreeMap<String, String>,
 }
@@ -47,12 +51,17 @@ struct Redrive<'a> {
 /// Sends the dead letters that the log has now, and that were not sent before.
 ///
 /// # Errors
-/// The cluster refuses it, or a record does not name its log.
+/// The cluster refuses it, a record does not name its log, or it would change a table.
 pub async fn run(args: &RedriveArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
     let (from, claim) = begin(&client, args).await?;
-    let mut redrive =
-        Redrive { args, client: &client, claim, sent: BTreeMap::new(), queues: BTreeMap::new() };
+    let mut redrive = Redrive {
+        args,
+        client: &client,
+        claim,
+        destinations: BTreeMap::new(),
+        queues: BTreeMap::new(),
+    };
     let progress = Progress::counting(output, "dead letters");
     let ended = tokio::select! {
         ended = redrive.send_all(from, &progress) => ended,
@@ -65,20 +74,44 @@ pub async fn run(args: &RedriveArgs, global: &Global, output: Output) -> Result<
         }
         None => Ok(()),
     };
-    let sent: BTreeMap<_, _> =
-        redrive.sent.iter().map(|(log, (.., records))| (log, *records)).collect();
-    if ended.is_ok() || !sent.is_empty() {
-        output.answer(&json!({ "sent": sent, "dry_run": args.dry_run }), || {
-            let verb = if args.dry_run { "would send" } else { "sent" };
-            let line = |(log, n): (_, &u64)| format!("{verb} {} to {log}\n", units::grouped(*n));
-            match sent.is_empty() {
-                true => format!("{} has no dead letters that were not sent back\n", args.log),
-                false => sent.iter().map(line).collect(),
-            }
-        })?;
+    let mut destinations = redrive.destinations;
+    destinations.retain(|_, destination| destination.sent_records > 0);
+    if ended.is_ok() || !destinations.is_empty() {
+        report(&destinations, args, output)?;
     }
     ended?;
     Ok(released?)
+}
+
+fn report(
+    destinations: &BTreeMap<String, Destination>,
+    args: &RedriveArgs,
+    output: Output,
+) -> Result<(), Failure> {
+    let mut sent = BTreeMap::new();
+    let mut other_cursors = BTreeMap::new();
+    for (log, destination) in destinations {
+        sent.insert(log, destination.sent_records);
+        other_cursors.insert(log, destination.other_cursors());
+        if let Some(warning) = destination.warning(log) {
+            output.note(&warning);
+        }
+    }
+    let document = json!({ "sent": sent, "other_cursors": other_cursors, "dry_run": args.dry_run });
+    output.answer(&document, || {
+        let verb = if args.dry_run { "would send" } else { "sent" };
+        let line = |(log, n): (_, &u64)| format!("{verb} {} to {log}\n", units::grouped(*n));
+        match sent.is_empty() {
+            true => format!("{} has no dead letters that were not sent back\n", args.log),
+            false => sent.iter().map(line).collect(),
+        }
+    })
+}
+
+/// The value of a header, if it is text.
+fn header_text<'a>(read: &'a ReadRecord, header: &str) -> Option<&'a str> {
+    let (_, value) = read.record.headers.iter().find(|(name, _)| name == header)?;
+    std::str::from_utf8(value).ok()
 }
 
 /// The first offset to send, and the claim on the cursor.
@@ -143,7 +176,10 @@ impl Redrive<'_> {
                     to,
                     from_offset,
                     batch: BatchBuilder::new(),
+                    failed_at: BTreeSet::new(),
                 });
+                let [_, _, cursor_header, ..] = DeadLetter::HEADERS;
+                step.failed_at.insert(header_text(&read, cursor_header).map(str::to_owned));
                 details.remove_headers(&mut read.record, &DeadLetter::HEADERS);
                 step.batch.push_detailed(read.record, &details)?;
             }
@@ -170,8 +206,7 @@ impl Redrive<'_> {
 
     fn target(&self, read: &ReadRecord) -> Result<String, Failure> {
         let [header, ..] = DeadLetter::HEADERS;
-        let named = read.record.headers.iter().find(|(name, _)| name == header);
-        let named = named.and_then(|(_, value)| std::str::from_utf8(value).ok());
+        let named = header_text(read, header);
         let named = named.filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic()));
         match self.args.to.as_deref().or(named) {
             Some(to) if to == self.args.log => {
@@ -186,34 +221,48 @@ impl Redrive<'_> {
         }
     }
 
-    /// For a topic's partition in another group. An interruption repeats records, and loses none.
-    async fn send_in_steps(&self, part: AppendPart, done: &Acknowledgement) -> Result<(), Error> {
-        self.client.acknowledge(&Acknowledgement { done: Vec::new(), ..done.clone() }).await?;
-        self.client.append_with(&part.log, part.batch, &part.options).await?;
-        self.client.acknowledge(done).await.map(drop)
-    }
-
-    async fn send(&mut self, Step { to, from_offset, batch }: Step) -> Result<(), Failure> {
+    async fn send(&mut self, step: Step) -> Result<(), Failure> {
+        let Step { to, from_offset, batch, failed_at } = step;
+        let located =
+            |failure: Failure| failure.at(format!("sending offset {from_offset} to {to}"));
+        let destination = match self.destinations.entry(to.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(Destination::open(self.client, &to, self.args).await.map_err(located)?)
+            }
+        };
         let count = u64::from(batch.record_count());
-        let known = self.sent.get(&to).copied();
-        let (producer, sequence, records) = known.unwrap_or_else(|| (ProducerId::random(), 0, 0));
         if let Some(claim) = &self.claim {
-            let options =
-                AppendOptions { producer: Some((producer, sequence)), ..Default::default() };
+            let options = AppendOptions {
+                producer: Some((destination.producer, destination.next_sequence)),
+                incarnation: destination.incarnation,
+                ..Default::default()
+            };
             let part = AppendPart { log: to.clone(), batch: batch.build()?, options };
             let done = std::iter::once(from_offset..from_offset + count).collect();
             let ack = [Acknowledgement { done, ..claim.clone() }];
             let sent = match self.client.append_and_acknowledge(vec![part.clone()], &ack).await {
                 Err(error) if error.kind() == ErrorKind::CrossGroup && self.args.to.is_none() => {
-                    self.send_in_steps(part, &ack[0]).await
+                    send_in_steps(self.client, part, &ack[0]).await
                 }
                 sent => sent.map(drop),
             };
-            sent.map_err(|error| {
-                Failure::from(error).at(format!("sending offset {from_offset} to {to}"))
-            })?;
+            sent.map_err(|error| located(error.into()))?;
         }
-        self.sent.insert(to, (producer, sequence + 1, records + count));
+        destination.next_sequence += 1;
+        destination.sent_records += count;
+        destination.failed_at.extend(failed_at);
         Ok(())
     }
+}
+
+/// For a topic's partition in another group. An interruption repeats records, and loses none.
+async fn send_in_steps(
+    client: &Client,
+    part: AppendPart,
+    done: &Acknowledgement,
+) -> Result<(), Error> {
+    client.acknowledge(&Acknowledgement { done: Vec::new(), ..done.clone() }).await?;
+    client.append_with(&part.log, part.batch, &part.options).await?;
+    client.acknowledge(done).await.map(drop)
 }
