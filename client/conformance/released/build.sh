@@ -19,7 +19,7 @@ for dir in */; do [[ $dir == target/ ]] || ln -s "$ROOT/$dir" "$work/workspace/"
 sed 's/^members = \[/&"runner",/' Cargo.toml >"$work/workspace/Cargo.toml"
 cp Cargo.lock "$work/workspace/"
 features=
-! grep -q 'fn ca_file' "$work/source/client/src/client.rs" || features='"tls"'
+! grep -rq 'fn ca_file' "$work/source/client/src" || features='"tls"'
 cat >"$work/workspace/runner/Cargo.toml" <<TOML
 [package]
 name = "$name"

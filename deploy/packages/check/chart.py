@@ -1,8 +1,11 @@
 """Checks what the chart renders, and which values it accepts. It runs nothing but `helm template`.
 
 Usage: chart.py HELM CHART    CHART is the chart's folder
+
+With RELEASE=VERSION, it first records the chart as that release.
 """
 
+import os
 import pathlib
 import shutil
 import subprocess
@@ -22,6 +25,12 @@ RELEASED = HERE.parent / "helm" / "released"
 EVERYTHING = ("--values", str(HERE / "values.yaml"), "--set", "podMonitor.enabled=true")
 KAFKA = "gateway.kafka.enabled=true"
 SECURED = "tls.secret=certificates,tls.administrators={ann}"
+# The fields of `spec` that an upgrade can't change.
+IMMUTABLE = {
+    "Deployment": ("selector",),
+    "Service": ("clusterIP",),
+    "StatefulSet": ("podManagementPolicy", "selector", "serviceName", "volumeClaimTemplates"),
+}
 
 
 class Chart:
@@ -132,12 +141,26 @@ def check_growing_restarts_nothing(chart: Chart) -> None:
         assert len(large["ConfigMap/quorate-nodes"]["data"]["join"].split(",")) == after
 
 
-def check_upgrade_from_release(chart: Chart, work: pathlib.Path) -> None:
-    values = ("--values", str(RELEASED / "0.8.0-values.yaml"))
-    reusing = Chart(chart.helm, shutil.copytree(chart.folder, work / "reusing"))
-    shutil.copyfile(RELEASED / "0.8.0-defaults.yaml", reusing.folder / "values.yaml")
+def record_release(chart: Chart, release: str) -> None:
+    """Writes the files from which later versions of the chart must be able to upgrade."""
+    defaults = yaml.safe_load((chart.folder / "values.yaml").read_text())
+    values = yaml.safe_load((HERE / "values.yaml").read_text())
+    immutable = {
+        key: {field: document["spec"].get(field) for field in IMMUTABLE[document["kind"]]}
+        for key, document in chart.render("--values", str(HERE / "values.yaml")).items()
+        if document["kind"] in IMMUTABLE
+    }
+    for name, content in (("defaults", defaults), ("values", values), ("immutable", immutable)):
+        heading = f"# Recorded from the chart of {release} by check/chart.py.\n"
+        (RELEASED / f"{release}-{name}.yaml").write_text(heading + yaml.safe_dump(content))
+
+
+def check_upgrade_from_release(chart: Chart, release: str, work: pathlib.Path) -> None:
+    values = ("--values", str(RELEASED / f"{release}-values.yaml"))
+    reusing = Chart(chart.helm, shutil.copytree(chart.folder, work / release))
+    shutil.copyfile(RELEASED / f"{release}-defaults.yaml", reusing.folder / "values.yaml")
     manifest = reusing.render(*values)
-    for key, fields in yaml.safe_load((RELEASED / "0.8.0-immutable.yaml").read_text()).items():
+    for key, fields in yaml.safe_load((RELEASED / f"{release}-immutable.yaml").read_text()).items():
         assert {field: manifest[key]["spec"].get(field) for field in fields} == fields, key
     assert variables(pods(manifest)["quorate"])["QUORATE_AUTH_ADMINISTRATORS"] == "ann,bob"
     new_parts = f"{KAFKA},gateway.enabled=true,admin.enabled=true,zones.enabled=true,podMonitor.enabled=true"
@@ -228,6 +251,8 @@ def check_earlier_image(chart: Chart) -> None:
             assert not option.startswith(("--metrics", "--stop-delay")), f"{name}: {option}"
         for probe in ("livenessProbe", "readinessProbe"):
             assert program.get(probe, {}).get("httpGet", {}).get("port") != "metrics", name
+    for later in ("0.9.0", "0.10.0"):
+        assert "Job/quorate-upgrade-check" in chart.render("--set", f"image.tag={later},{KAFKA}"), later
 
 
 def check_refusals(chart: Chart) -> None:
@@ -255,11 +280,14 @@ def check_refusals(chart: Chart) -> None:
 
 
 def main(chart: Chart) -> None:
+    if release := os.environ.get("RELEASE"):
+        record_release(chart, release)
     check_references(chart)
     check_only_nodes_have_their_key(chart)
     check_growing_restarts_nothing(chart)
     with tempfile.TemporaryDirectory() as work:
-        check_upgrade_from_release(chart, pathlib.Path(work))
+        for values in RELEASED.glob("*-values.yaml"):
+            check_upgrade_from_release(chart, values.name.removesuffix("-values.yaml"), pathlib.Path(work))
     check_hook(chart)
     check_addresses(chart)
     check_scheduling(chart)
