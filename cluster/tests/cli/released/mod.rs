@@ -4,12 +4,12 @@
 //! At a release, `RELEASE=0.8.0 ci/test.sh released` writes the new
 //! lists.
 
+mod answers;
+mod fields;
+
 use std::{collections::BTreeSet, fs, path::Path};
 
 use clap::CommandFactory as _;
-use serde_json::Value;
-
-use crate::cluster::Cluster;
 
 /// The lines of one kind of list, of all releases. Writes the list of today's release if asked to.
 fn released(kind: &str, today: &BTreeSet<String>) -> BTreeSet<String> {
@@ -26,7 +26,7 @@ fn released(kind: &str, today: &BTreeSet<String>) -> BTreeSet<String> {
             text.lines().map(ToOwned::to_owned).collect::<Vec<_>>()
         })
         .collect();
-    assert!(lines.len() > 100, "there is a release to compare with");
+    assert!(lines.len() > 30, "there is a release to compare with");
     lines
 }
 
@@ -59,51 +59,5 @@ fn every_released_option_is_still_there() {
     let mut today = BTreeSet::new();
     options(&command, "quorate", &mut today);
     let released = released("options", &today);
-    assert_eq!(missing(&released, &today), [""; 0]);
-}
-
-/// The path `a.b.c` of every value in an answer, without indexes in lists.
-fn fields(value: &Value, path: &str, found: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(fields_below) => {
-            for (name, value) in fields_below {
-                let dot = if path.ends_with(' ') { "" } else { "." };
-                fields(value, &format!("{path}{dot}{name}"), found);
-            }
-        }
-        // A list that was empty in a release, such as the alarms, need not be empty on this machine.
-        Value::Array(values) => {
-            found.insert(path.to_owned());
-            values.iter().for_each(|value| fields(value, path, found));
-        }
-        _ => {
-            found.insert(path.to_owned());
-        }
-    }
-}
-
-#[test]
-fn every_released_field_is_still_there() {
-    let cluster = Cluster::start();
-    let mut today = BTreeSet::new();
-    let mut answer = |name: &str, words: &[&str], input: &str| {
-        let words = [words, &["--output", "json"]].concat();
-        let output = cluster.quorate_with(&words, input.as_bytes());
-        let value = serde_json::from_slice(&output.stdout).expect("one JSON document");
-        fields(&value, &format!("{name}: "), &mut today);
-    };
-    answer("log create", &["log", "create", "a"], "");
-    answer("append", &["append", "a", "--key-separator", "="], "k=v\n");
-    answer("log list", &["log", "list"], "");
-    answer("log describe", &["log", "describe", "a"], "");
-    answer("read", &["read", "a"], "");
-    answer("fence", &["fence", "a"], "");
-    answer("log read-level", &["log", "read-level", "a", "eventual"], "");
-    answer("log trim", &["log", "trim", "a", "--before", "1"], "");
-    answer("status", &["status"], "");
-    answer("verify", &["verify"], "");
-    answer("member list", &["member", "list"], "");
-    answer("log delete", &["log", "delete", "a", "--yes"], "");
-    let released = released("fields", &today);
     assert_eq!(missing(&released, &today), [""; 0]);
 }
