@@ -10,6 +10,7 @@ mod counting;
 mod entry;
 mod golden;
 mod handover;
+mod large_rows;
 mod mirror_contact;
 mod mirrored_topics;
 mod mirrors;

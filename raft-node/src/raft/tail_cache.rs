@@ -147,6 +147,8 @@ impl TailCache {
     /// Adds entries that were applied. Must be called for all entries in order, when their writes
     /// are readable.
     pub fn applied(&self, items: &[ApplyItem], writes: &Writes, outcomes: &[Vec<Outcome>]) {
+        // The store may have left the last entries for its next write.
+        let items = &items[..outcomes.len()];
         let mut batches = Vec::new();
         let mut rows = Vec::new();
         for change in writes.0.iter().filter_map(Change::of) {

@@ -47,9 +47,24 @@ pub fn commit<V: View>(
     view: &V,
     items: &[ApplyItem],
 ) -> Result<(Writes, Vec<Vec<Outcome>>), ViewError> {
+    commit_until(view, items, usize::MAX)
+}
+
+/// The same, but it ends early after an entry with which the copies of stored rows have reached
+/// `max_copied_bytes`. The number of lists of outcomes tells how many entries were applied.
+pub(crate) fn commit_until<V: View>(
+    view: &V,
+    items: &[ApplyItem],
+    max_copied_bytes: usize,
+) -> Result<(Writes, Vec<Vec<Outcome>>), ViewError> {
     let mut session = Session::open(view)?;
-    let outcomes =
-        items.iter().map(|item| entry(&mut session, item)).collect::<Result<_, ViewError>>()?;
+    let mut outcomes = Vec::with_capacity(items.len());
+    for item in items {
+        outcomes.push(entry(&mut session, item)?);
+        if session.copied_bytes >= max_copied_bytes {
+            break;
+        }
+    }
     session.settle()?;
     Ok((session.finish(), outcomes))
 }

@@ -46,6 +46,8 @@ pub(crate) struct Session<'v, V> {
     stored: BTreeMap<PrincipalName, i64>,
     /// Other rows that later entries may read; `None` for a deleted one.
     pub(crate) rows: BTreeMap<Key, Option<Bytes>>,
+    /// The bytes among them that are copies of stored rows. The size of the entries does not bound these.
+    pub(crate) copied_bytes: usize,
     /// Tables whose rows in the view this session has deleted.
     pub(crate) cleared_tables: BTreeSet<Incarnation>,
     /// Batches appended by this session, in order.
@@ -83,6 +85,7 @@ impl<'v, V: View> Session<'v, V> {
             principals: BTreeMap::new(),
             stored: BTreeMap::new(),
             rows: BTreeMap::new(),
+            copied_bytes: 0,
             cleared_tables: BTreeSet::new(),
             appended: BTreeMap::new(),
             reshaped: BTreeMap::new(),

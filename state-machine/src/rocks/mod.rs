@@ -55,6 +55,10 @@ use crate::{
 /// What a write batch needs for the type and the lengths of one write.
 const WRITE_OVERHEAD_BYTES: usize = 16;
 
+/// A write takes no further entry once it has this many bytes of copied rows. A replica that catches up
+/// gets thousands of small entries at once, and each may copy a large row.
+const MAX_COPIED_BYTES: usize = 8 << 20;
+
 /// Reads of a frozen state.
 pub type ReadView = Reader<Frozen>;
 
@@ -179,17 +183,24 @@ impl Store {
         Ok(())
     }
 
-    /// Applies entries in one atomic write.
+    /// Applies all entries, in as few atomic writes as [`Self::apply_and`] needs.
     ///
     /// # Errors
-    /// [`StoreError`]; nothing was written, and this replica must stop.
+    /// [`StoreError`]; the failed write has changed nothing, and this replica must stop.
     pub fn apply(&self, items: &[ApplyItem]) -> Result<Vec<Vec<Outcome>>, StoreError> {
-        self.apply_and(items, &[], |_, _| {})
+        let mut outcomes = self.apply_and(items, &[], |_, _| {})?;
+        while outcomes.len() < items.len() {
+            outcomes.extend(self.apply_and(&items[outcomes.len()..], &[], |_, _| {})?);
+        }
+        Ok(outcomes)
     }
 
     /// Applies entries in one atomic write, and calls `then` with the writes and the outcomes
     /// before the next apply can begin. Large batches of the `logged` entries stay in their segments,
     /// if those are [linked](Self::link).
+    ///
+    /// If the entries replace many bytes of a topic's rows, it applies only the first ones: as many as it
+    /// returns lists of outcomes, and at least one.
     ///
     /// # Errors
     /// Those of [`Self::apply`]; `then` is not called.
@@ -227,7 +238,7 @@ impl Store {
     ) -> Result<(Writes, Vec<Vec<Outcome>>), ViewError> {
         let store = self.deferred.lock().over(stored);
         let view = ForApply { rows: (&mut writer.hot_rows).into(), fronts: &self.fronts, store };
-        apply::commit(&view, items)
+        apply::commit_until(&view, items, MAX_COPIED_BYTES)
     }
 
     fn carry_out(
@@ -237,6 +248,7 @@ impl Store {
         (writes, outcomes): (Writes, Vec<Vec<Outcome>>),
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
+        let items = &items[..outcomes.len()];
         // A deferred batch is copied, so it could not stay in the Raft log.
         let is_deferred = logged.is_empty() && self.deferred.lock().try_add(items, &writes);
         if !is_deferred {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Row, Table, compaction, store};
+use super::{Row, Table, compaction, old_row::OldRow, store};
 use crate::{
     apply::Session,
     batch::{self, Body},
@@ -61,7 +61,7 @@ impl KeyCondition {
 
 /// The rows that a batch changes, by key: the stored one, and the last record of the batch.
 #[derive(Default)]
-pub(crate) struct Changes(pub(super) Vec<(Option<Row>, Row)>);
+pub(crate) struct Changes(pub(super) Vec<(Option<OldRow>, Row)>);
 
 /// Why a table can't take a batch.
 pub(crate) struct BadRecord {
@@ -100,14 +100,17 @@ impl Changes {
         of: Incarnation,
         rows: impl IntoIterator<Item = Row>,
     ) -> Result<Self, ViewError> {
-        let with_old = |new: Row| Ok((store::row(session, of, &new.key)?, new));
+        let with_old = |new: Row| {
+            let old = store::row(session, of, &new.key)?;
+            Ok((old.map(|old| OldRow::before(&old, &new)), new))
+        };
         rows.into_iter().map(with_old).collect::<Result<_, _>>().map(Self)
     }
 
     /// The table's keys and bytes afterwards.
     fn totals(&self, table: &Table) -> (u64, u64) {
         self.0.iter().fold((table.keys, table.bytes), |(keys, bytes), (old, new)| {
-            let (old, new) = (old.as_ref().map_or((0, 0), Row::size), new.size());
+            let (old, new) = (old.as_ref().map_or((0, 0), |old| old.size), new.size());
             ((keys + new.0).saturating_sub(old.0), (bytes + new.1).saturating_sub(old.1))
         })
     }
@@ -146,7 +149,12 @@ impl Changes {
         let first_offset = table.first_offset();
         for (old, new) in self.0.into_iter().filter(|(_, new)| new.offset >= first_offset) {
             assert!(new.offset < log.next_offset, "a row's record is in its log");
-            store::replace(session, (of, table), old.as_ref(), Some(&Row { timestamp, ..new }))?;
+            store::replace_old(
+                session,
+                (of, table),
+                old.as_ref(),
+                Some(&Row { timestamp, ..new }),
+            )?;
         }
         if table.compaction.is_none() {
             store::forget_deletions(session, (of, table), changed)?;

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use super::{Row, Table, removal::Removal, row::Listing, store};
+use super::{Row, Table, old_row::OldRow, removal::Removal, row::Listing, store};
 use crate::{
     apply::Session,
     codec::{Input, Malformed, put_option, put_varint},
@@ -75,8 +75,8 @@ pub(crate) fn due_key(log: &LogMeta) -> Option<Key> {
     (!is_copy).then(|| keys::rows_due(due, log.incarnation))
 }
 
-fn after(row: &Row, ttl_ms: u64) -> TimestampMs {
-    TimestampMs(row.timestamp.0.saturating_add(ttl_ms))
+fn after(written: TimestampMs, ttl_ms: u64) -> TimestampMs {
+    TimestampMs(written.0.saturating_add(ttl_ms))
 }
 
 /// Schedules a row that is being stored.
@@ -90,12 +90,12 @@ pub(super) fn track<V: View>(
     expiry.keys_with_ttl += u64::from(row.ttl_ms.is_some());
     match (row.ttl_ms, table.limits.default_ttl_ms) {
         (Some(ttl_ms @ 1..), _) => {
-            let deadline = after(row, ttl_ms);
+            let deadline = after(row.timestamp, ttl_ms);
             session.set_row(keys::row_by_deadline(of, deadline, row.offset), Some(Bytes::new()));
             expiry.first_deadline = Some(expiry.first_deadline.unwrap_or(deadline).min(deadline));
         }
         (None, Some(ttl_ms)) if !row.deleted => {
-            let due = after(row, ttl_ms);
+            let due = after(row.timestamp, ttl_ms);
             let sweep = expiry.sweep.get_or_insert(Sweep { from: row.offset, due });
             sweep.from = sweep.from.min(row.offset);
             sweep.due = sweep.due.min(due);
@@ -109,11 +109,11 @@ pub(super) fn forget<V: View>(
     session: &mut Session<'_, V>,
     of: Incarnation,
     table: &mut Table,
-    row: &Row,
+    row: &OldRow,
 ) {
     if let Some(ttl_ms) = row.ttl_ms {
         table.expiry.keys_with_ttl = table.expiry.keys_with_ttl.saturating_sub(1);
-        session.set_row(keys::row_by_deadline(of, after(row, ttl_ms), row.offset), None);
+        session.set_row(keys::row_by_deadline(of, after(row.timestamp, ttl_ms), row.offset), None);
     }
 }
 

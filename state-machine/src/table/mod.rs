@@ -4,7 +4,7 @@
 //! is forgotten. A second keyspace lists the rows by offset.
 //!
 //! - `row`: a row and its stored form; `pending`, `store`: reading and changing rows during apply.
-//! - `append`: what an append requires of a table, and does to it.
+//! - `append`: what an append requires of a table, and does to it; `old_row`: what it keeps of a row meanwhile.
 //! - `copy`: rows of a copy that don't follow from its batches.
 //! - `expiry`: which rows have expired; `removal`: deleting rows in bounded steps.
 //! - `compaction`: what readers by offset find below the log's start, and the policies of topics.
@@ -15,6 +15,7 @@ pub(crate) mod commands;
 pub(crate) mod compaction;
 pub(crate) mod copy;
 pub(crate) mod expiry;
+mod old_row;
 mod pending;
 mod removal;
 pub(crate) mod row;

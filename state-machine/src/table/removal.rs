@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{Row, after_prefix, append::Changes, store};
+use super::{Row, after_prefix, append::Changes, old_row::OldRow, store};
 use crate::{
     append,
     apply::Session,
@@ -126,7 +126,8 @@ impl Removal {
                 let record = batch.slice_ref(record.expect("it was just encoded").bytes());
                 Row::new(Offset(offset), timestamp, record).expect("it has the key of a row")
             });
-            let changes = Changes(self.rows.into_iter().map(Some).zip(deletions).collect());
+            let old_rows = self.rows.iter().map(|row| Some(OldRow::whole(row)));
+            let changes = Changes(old_rows.zip(deletions).collect());
             changes.write(session, log, timestamp)?;
             retention::apply::appended(session, log, first_offset, &key);
         }

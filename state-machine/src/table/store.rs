@@ -1,4 +1,4 @@
-//! Changes rows during apply. Every change goes through [`replace`], which keeps all keyspaces and the totals equal.
+//! Changes rows during apply. Every change goes through [`replace_old`], which keeps all keyspaces and the totals equal.
 
 use std::ops::{
     ControlFlow::{Break, Continue},
@@ -7,7 +7,9 @@ use std::ops::{
 
 use bytes::Bytes;
 
-use super::{Row, Table, compaction::replaced, expiry, pending::Pending, row::Listing};
+use super::{
+    Row, Table, compaction::replaced, expiry, old_row::OldRow, pending::Pending, row::Listing,
+};
 use crate::{
     apply::Session,
     keys::{self, Key, OF_TABLE, ROW_BY_OFFSET},
@@ -24,6 +26,16 @@ pub(super) fn row<V: View>(
 ) -> Result<Option<Row>, ViewError> {
     let stored = Pending::new(session, of).get(&keys::row(of, key))?;
     stored.as_ref().map(Row::decode).transpose().map_err(ViewError::damaged("a table's row"))
+}
+
+/// A row that is still stored, with its record.
+pub(super) fn with_record<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    old: &OldRow,
+) -> Result<Row, ViewError> {
+    let listing = Listing { deleted: old.deleted, timestamp: old.timestamp, key: &old.key };
+    old.kept().map_or_else(|| listed_row(session, of, old.offset, &listing), Ok)
 }
 
 /// The row with this offset, unless it was replaced.
@@ -62,8 +74,18 @@ pub(super) fn has_offset<V: View>(
 /// `old` is the stored row of the key. The caller stores the log.
 pub(super) fn replace<V: View>(
     session: &mut Session<'_, V>,
-    (of, table): (Incarnation, &mut Table),
+    table: (Incarnation, &mut Table),
     old: Option<&Row>,
+    new: Option<&Row>,
+) -> Result<(), ViewError> {
+    replace_old(session, table, old.map(OldRow::whole).as_ref(), new)
+}
+
+/// The same for a row whose record may not be in memory.
+pub(super) fn replace_old<V: View>(
+    session: &mut Session<'_, V>,
+    (of, table): (Incarnation, &mut Table),
+    old: Option<&OldRow>,
     new: Option<&Row>,
 ) -> Result<(), ViewError> {
     if let Some((old, new)) = old.zip(new) {
@@ -78,10 +100,10 @@ pub(super) fn replace<V: View>(
             let wrong = || ViewError::corrupt("a table's totals", "they count less than its rows");
             total.checked_sub(part).ok_or_else(wrong)
         };
-        let (keys, bytes) = old.size();
+        let (keys, bytes) = old.size;
         (table.keys, table.bytes) = (less(table.keys, keys)?, less(table.bytes, bytes)?);
         table.deletions = less(table.deletions, old.deleted.into())?;
-        table.digest = table.digest.wrapping_sub(old.hash());
+        table.digest = table.digest.wrapping_sub(old.hash);
         expiry::forget(session, of, table, old);
         session.set_row(keys::row_by_offset(of, old.offset), None);
         if new.is_none() {

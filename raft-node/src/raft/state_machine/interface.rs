@@ -103,19 +103,23 @@ impl StateMachine {
     /// Applies a chunk. If it meets damage, it continues with the repaired state.
     async fn apply_chunk(&mut self, chunk: &mut Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let state = self.state.clone();
-        loop {
+        while !chunk.is_empty() {
             let applying = state.damage.applying.lock().await;
             state.skip_applied(chunk);
-            let Err(error) = self.write_chunk(chunk).await else { return Ok(()) };
+            let Err(error) = self.write_chunk(chunk).await else {
+                state.stall.applies.advance();
+                continue;
+            };
             let failed = state.store();
             drop(applying);
             if !state.await_replacement(&failed, &error).await {
                 return Err(error);
             }
         }
+        Ok(())
     }
 
-    /// Applies a chunk in one atomic write, and then answers its callers.
+    /// Applies as much of a chunk as fits into one atomic write, removes those entries, and answers their callers.
     async fn write_chunk(&mut self, chunk: &mut Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         if chunk.is_empty() {
             return Ok(());
@@ -128,8 +132,7 @@ impl StateMachine {
         };
         assert!(items.windows(2).all(follows), "entries are applied in the order of the log");
         crate::crash_point!("apply.begin");
-        let last = items.last().expect("the chunk is not empty").at;
-        let (count, store) = (items.len(), self.state.store());
+        let store = self.state.store();
         let logged = match &mut self.locator {
             // Builds that know only earlier levels may get this state as a snapshot, and can't follow pointers.
             Some(locator) if self.state.level() >= FormatLevel::SEALS => {
@@ -170,7 +173,9 @@ impl StateMachine {
             result = elsewhere().await;
         }
         let outcomes = result.map_err(|error| self.state.failed(error))?;
-        assert_eq!(outcomes.len(), count, "each entry has its outcomes");
+        let count = outcomes.len();
+        let (last, _) = chunk[..count].last().expect("a write applies at least one entry");
+        let last = to_point(&last.log_id);
         self.raised(outcomes.iter().flatten()).await?;
         self.split(outcomes.iter().flatten()).await?;
         self.access_set(outcomes.iter().flatten()).await?;
@@ -184,7 +189,7 @@ impl StateMachine {
         crate::crash_point!("apply.written");
         self.state.applied.send_replace(last);
         self.state.metrics.applied(self.state.group, count, started.elapsed());
-        for ((_, responder), outcomes) in chunk.drain(..).zip(outcomes) {
+        for ((_, responder), outcomes) in chunk.drain(..count).zip(outcomes) {
             if let Some(responder) = responder {
                 responder.send(EntryOutcomes { outcomes });
             }
@@ -310,7 +315,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             chunk.push((entry, responder));
             if bytes >= MAX_APPLY_BYTES || may_divide {
                 self.apply_chunk(&mut chunk).await?;
-                stall.applies.advance();
                 bytes = 0;
             }
         }

@@ -5,7 +5,10 @@
 //! by successor: empty
 //! ```
 
-use std::ops::ControlFlow::{Break, Continue};
+use std::ops::{
+    ControlFlow::{Break, Continue},
+    Range,
+};
 
 use bytes::Bytes;
 
@@ -15,7 +18,7 @@ use crate::{
     codec::{Input, Malformed, put_varint},
     keys,
     limits::{COMPACTION_STEP_BYTES, COMPACTION_STEP_ROWS},
-    table::{Row, Table, pending::Pending},
+    table::{Row, Table, old_row::OldRow, pending::Pending, store},
     types::{Incarnation, Offset},
     view::{View, ViewError},
 };
@@ -53,6 +56,7 @@ impl Replaced {
         let mut stored = Vec::new();
         put_varint(&mut stored, self.successor.0);
         stored.extend_from_slice(&self.row.encode());
+        session.copied_bytes += stored.len();
         session.set_row(key, Some(stored.into()));
         session.set_row(keys::successor(of, self.successor, self.row.offset), Some(Bytes::new()));
         if state.replaced == 0 || self.successor < state.first_successor {
@@ -68,18 +72,18 @@ impl Replaced {
 pub(crate) fn row_changed<V: View>(
     session: &mut Session<'_, V>,
     (of, table): (Incarnation, &mut Table),
-    old: Option<&Row>,
+    old: Option<&OldRow>,
     new: Option<&Row>,
 ) -> Result<(), ViewError> {
     let Some(state) = table.compaction.as_mut().filter(|state| state.is_topic) else {
         return Ok(());
     };
-    let bytes = (state.measured_bytes + state.measure(new)).checked_sub(state.measure(old));
+    let old = old.map(|old| store::with_record(session, of, old)).transpose()?;
+    let bytes =
+        (state.measured_bytes + state.measure(new)).checked_sub(state.measure(old.as_ref()));
     state.measured_bytes = bytes.ok_or_else(miscounted)?;
     match old.zip(new) {
-        Some((old, new)) => {
-            Replaced { row: old.clone(), successor: new.offset }.keep(session, of, state)
-        }
+        Some((old, new)) => Replaced { row: old, successor: new.offset }.keep(session, of, state),
         None => Ok(()),
     }
 }
@@ -114,24 +118,28 @@ pub(super) fn remove_before<V: View>(
     Ok(true)
 }
 
-/// Removes and returns the rows whose successors are at `end` or later.
+/// Removes the rows whose successors are at the end of `wanted` or later, and returns those in `wanted`.
 pub(super) fn take_from<V: View>(
     session: &mut Session<'_, V>,
     of: Incarnation,
     state: &mut Compaction,
-    end: Offset,
+    wanted: Range<Offset>,
 ) -> Result<Vec<Row>, ViewError> {
-    let from = keys::successor(of, end, Offset(0));
+    let from = keys::successor(of, wanted.end, Offset(0));
     let to = keys::after_incarnation(keys::SUCCESSOR, of);
     let mut offsets = Vec::new();
     Pending::new(session, of).scan(&from, &to, &mut |key, _| {
         offsets.push(keys::parse_successor(key));
         Continue(())
     })?;
-    offsets
-        .into_iter()
-        .map(|offset| remove(session, of, state, offset).map(|old| old.row))
-        .collect()
+    let mut rows = Vec::new();
+    for offset in offsets {
+        let Replaced { row, .. } = remove(session, of, state, offset)?;
+        if wanted.contains(&row.offset) {
+            rows.push(row);
+        }
+    }
+    Ok(rows)
 }
 
 /// Removes the row that an entry of the list by successor names.

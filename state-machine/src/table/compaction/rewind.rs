@@ -52,13 +52,12 @@ pub(crate) fn cut<V: View>(
         &KeptRows { range: end..Offset(u64::MAX), offsets: Vec::new() },
     )?;
     lower_first_offset(table, end);
+    let kept = table.first_offset()..end;
     let Some(state) = &mut table.compaction else { return Ok(()) };
     state.restart_sweeps(log.start_offset);
     state.backlog = state.backlog.start.clamp(log.start_offset, end)..state.backlog.end.min(end);
-    for row in replaced::take_from(session, of, state, end)? {
-        if (table.first_offset()..end).contains(&row.offset) {
-            backlog::insert(session, of, table, &row)?;
-        }
+    for row in replaced::take_from(session, of, state, kept)? {
+        backlog::insert(session, of, table, &row)?;
     }
     Ok(())
 }
