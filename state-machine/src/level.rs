@@ -184,6 +184,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Cursor, 3, FormatLevel::SEALS), // with dead letters
     (Form::Cursor, 4, FormatLevel::KAFKA), // with a commit
     (Form::Cursors, 1, FormatLevel::CURSORS),
+    (Form::Cursors, 2, FormatLevel::SERVICE), // with the lease of a lock whose cursor was deleted
     (Form::Archives, 1, FormatLevel::COPIES),
     (Form::Archives, 2, FormatLevel::SAFEGUARDS), // with partial topics
     (Form::Links, 1, FormatLevel::MIRRORS),

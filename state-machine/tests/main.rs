@@ -11,6 +11,7 @@ mod entry;
 mod golden;
 mod handover;
 mod large_rows;
+mod locks;
 mod mirror_contact;
 mod mirrored_topics;
 mod mirrors;

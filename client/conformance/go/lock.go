@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
@@ -17,7 +15,7 @@ func withLock(ctx context.Context, client *quorate.Client, name string, step fun
 	var claimed quorate.Claimed
 	for err == nil && claimed.Claim == 0 {
 		time.Sleep(min(claimed.RetryAfter, 250*time.Millisecond))
-		claimed, err = tryClaim(ctx, client, log)
+		claimed, err = client.Claim(ctx, log, "lock", quorate.ClaimOptions{Create: true})
 	}
 	if err != nil {
 		return err
@@ -37,20 +35,4 @@ func withLock(ctx context.Context, client *quorate.Client, name string, step fun
 		}
 	}
 	return err
-}
-
-func tryClaim(ctx context.Context, client *quorate.Client, log string) (quorate.Claimed, error) {
-	cursor, err := client.DescribeCursor(ctx, log, "lock", quorate.Consistency{Level: quorate.Linearizable})
-	var dropped struct {
-		LeaseMs int64 `json:"lease_ms"`
-	}
-	if err == nil && len(cursor.Claims) == 0 && json.Unmarshal(cursor.State, &dropped) == nil {
-		// The holder has lost its claim, and may still be working. Claim the lock for one of its leases.
-		lease := time.Duration(dropped.LeaseMs) * time.Millisecond
-		_, err = client.Claim(ctx, log, "lock", quorate.ClaimOptions{Lease: lease})
-	}
-	if err != nil && !errors.Is(err, quorate.ErrCursorNotFound) {
-		return quorate.Claimed{}, err
-	}
-	return client.Claim(ctx, log, "lock", quorate.ClaimOptions{Create: true})
 }

@@ -13,7 +13,6 @@ async def with_lock(client: quorate.Client, name: str, step: Callable[[int], Awa
     log = f"_locks/{name}"
     await client.create_log(log, if_absent=True)
     while True:
-        await replace_dropped_claim(client, log)
         claimed = await client.claim(log, "lock", create="ordered")
         if claimed.claim is not None:
             break
@@ -24,10 +23,3 @@ async def with_lock(client: quorate.Client, name: str, step: Callable[[int], Awa
     while await step(token):
         await client.acknowledge(held)
     await client.acknowledge(claimed.acknowledgement(release=True, state=""))
-
-
-async def replace_dropped_claim(client: quorate.Client, log: str) -> None:
-    """Claims the lock for one lease of a holder that has lost its claim, and may still be working."""
-    for cursor in await client.cursors(log):
-        if cursor.name == "lock" and cursor.state and not cursor.claims:
-            await client.claim(log, "lock", lease=json.loads(cursor.state)["lease_ms"] / 1000)

@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_client::{Acknowledgement, ClaimOptions, Client, CursorMode, CursorPlace, Result};
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub async fn with_lock(
     client: &Client,
@@ -15,7 +15,6 @@ pub async fn with_lock(
     let create = Some((CursorMode::Ordered, CursorPlace::Oldest));
     let options = ClaimOptions { create, ..ClaimOptions::default() };
     let claim = loop {
-        replace_dropped_claim(client, &log).await?;
         match client.claim(&log, "lock", &options).await?.claim {
             Some(claim) => break claim,
             None => tokio::time::sleep(Duration::from_millis(250)).await,
@@ -34,17 +33,4 @@ pub async fn with_lock(
     }
     held.state = Some("".into());
     client.acknowledge(&held).await.map(drop)
-}
-
-/// Claims the lock for one lease of a holder that has lost its claim, and may still be working.
-async fn replace_dropped_claim(client: &Client, log: &str) -> Result<()> {
-    let cursors = client.cursors(log).await?;
-    if let Some(cursor) = cursors.iter().find(|cursor| cursor.name == "lock")
-        && cursor.claims.is_empty()
-        && let Ok(holding) = serde_json::from_slice::<Value>(&cursor.state)
-        && let Some(lease) = holding["lease_ms"].as_u64().map(Duration::from_millis)
-    {
-        client.claim(log, "lock", &ClaimOptions { lease, ..ClaimOptions::default() }).await?;
-    }
-    Ok(())
 }

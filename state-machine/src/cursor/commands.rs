@@ -9,7 +9,7 @@ use super::{
         summary, would_trim_unread, wrong_mode,
     },
     codec::{ack, id, mode, put_ack, put_id, put_start, start},
-    mirror,
+    lock, mirror,
 };
 use crate::{
     access::{Action, Permission},
@@ -131,6 +131,9 @@ impl Replicated for ClaimRecords {
         }
         if !exists && let Err(refused) = count(session, &log, &id.log, (1, 0), None)? {
             return refuse(refused);
+        }
+        if lock::is_lock(session, id, &cursor) {
+            lock::before_claim(session, of, &mut cursor)?;
         }
         let mut claimed = cursor.claim(ask, scene(session, &log));
         assert!(
@@ -293,7 +296,11 @@ impl Replicated for SetCursor {
             if to > log.next_offset {
                 return refuse(beyond(id, to, &log));
             }
+            let held_until_ms = cursor.held_until_ms();
             cursor.move_to(to);
+            if lock::is_lock(session, id, &cursor) {
+                cursor.rest_until(held_until_ms);
+            }
         }
         cursor.hold = hold.unwrap_or(cursor.hold);
         let holds = i64::from(cursor.hold.is_some()) - i64::from(held);
@@ -353,6 +360,9 @@ impl Replicated for DeleteCursor {
             let holds = i64::from(cursor.hold.is_some());
             if let Err(refused) = count(session, &log, &id.log, (-1, -holds), Some(cursor))? {
                 return refuse(refused);
+            }
+            if lock::is_lock(session, id, cursor) {
+                lock::keep_lease(session, of, cursor.clone())?;
             }
             session.set_row(keys::cursor(HOLD, of, name), None);
             mirror::mark(session, &log, name, false);

@@ -14,6 +14,7 @@
 //! - `holds`: how cursors affect retention.
 //! - `deliveries`: which claims don't count as deliveries.
 //! - `leases`: the claims and retry delays that a mirror copies.
+//! - `lock`: the cursors of locks, whose dropped claims rest until their leases end.
 //! - `messages`: what workers send, and the answers.
 //! - `missed`: records that are trimmed before they are acknowledged.
 //! - `pieces`: which claim holds which records of a shared cursor.
@@ -28,6 +29,7 @@ pub(crate) mod copy;
 mod deliveries;
 pub(crate) mod holds;
 mod leases;
+mod lock;
 mod messages;
 pub(crate) mod mirror;
 mod missed;

@@ -20,6 +20,9 @@ const FORM_DEAD_LETTERS: u8 = 3;
 /// The same, perhaps with no dead letters, and a commit after them.
 const FORM_COMMIT: u8 = 4;
 
+/// A [`Summary`] with the end of a deleted lock's lease.
+const SUMMARY_FORM_LOCK: u8 = 2;
+
 /// The row about all cursors of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
@@ -28,24 +31,32 @@ pub(crate) struct Summary {
     pub holding: u64,
     /// New cursors number their claims from here on: a worker of a deleted cursor may still acknowledge.
     pub first_claim: u64,
+    /// Until when the holder of the log's lock may work, if the lock's cursor was deleted. Otherwise 0.
+    pub lock_held_until_ms: u64,
 }
 
 impl Summary {
     pub(crate) fn encode(self) -> Vec<u8> {
-        let mut out = vec![FORM];
+        let form = if self.lock_held_until_ms > 0 { SUMMARY_FORM_LOCK } else { FORM };
+        let mut out = vec![form];
         put_varint(&mut out, self.cursors);
         put_varint(&mut out, self.holding);
         put_varint(&mut out, self.first_claim);
+        if form == SUMMARY_FORM_LOCK {
+            put_varint(&mut out, self.lock_held_until_ms);
+        }
         out
     }
 
     pub(crate) fn decode(row: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(row);
-        input.version(FORM)?;
+        let form = row.first().map_or(FORM, |form| (*form).clamp(FORM, SUMMARY_FORM_LOCK));
+        input.version(form)?;
         let this = Self {
             cursors: input.varint()?,
             holding: input.varint()?,
             first_claim: input.varint()?,
+            lock_held_until_ms: if form == SUMMARY_FORM_LOCK { input.varint()? } else { 0 },
         };
         input.end()?;
         Ok(this)

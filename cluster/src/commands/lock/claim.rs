@@ -1,5 +1,5 @@
 //! A lock is the claim of an ordered cursor on an empty log, and its token is a writer epoch of
-//! that log. The SDKs' examples in `docs/locks.md` take the same steps.
+//! that log. The SDKs' examples in `docs/locks.md` use the same locks.
 
 use std::time::{Duration, SystemTime};
 
@@ -30,7 +30,7 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(250);
 const RENEWAL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The cursor's state from the grant of a token until the release. Unlike the claim, it is copied
-/// to mirrors and archives.
+/// to mirrors and archives. Nodes read `lease_ms` when the claim was dropped.
 #[derive(Deserialize, Serialize)]
 struct Holding {
     token: u64,
@@ -153,6 +153,9 @@ impl<'a> Lock<'a> {
 
     /// Creates the log if it is missing. If a restore, a failover or a move of the cursor has
     /// dropped a claim, its command may still run. Then this claims the lock for one of its leases.
+    ///
+    /// Only groups below format level 15 need that claim; later ones make it themselves, and refuse
+    /// this one. A lock's permissions don't allow asking for the level.
     async fn prepare(&self) -> Result<(), Error> {
         let cursor = match self.client.cursor(&self.log, CURSOR).await {
             Ok(cursor) => cursor,
