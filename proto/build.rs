@@ -1,5 +1,8 @@
 //! Compiles the .proto files with protox (pure Rust), so that no protoc is needed.
 
+#[path = "build_shapes.rs"]
+mod shapes;
+
 use std::{env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
@@ -21,6 +24,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rustc-env=QUORATE_BUILT_WITH={profile}");
     // For gRPC reflection.
     fs::write(out.join("descriptor.bin"), descriptors.encode_to_vec())?;
+    fs::write(out.join("shapes.rs"), shapes::generate(&descriptors))?;
     tonic_prost_build::configure()
         // `bytes` fields become reference-counted slices of the received message, without a copy.
         .bytes(".")
@@ -29,26 +33,28 @@ fn main() -> Result<(), Box<dyn Error>> {
     for file in FILES {
         let (package, _) = file.rsplit_once('/').expect("each file is in its package's folder");
         let generated = out.join(format!("{}.rs", package.replace('/', ".")));
-        fs::write(&generated, share_unary_code(&fs::read_to_string(&generated)?))?;
+        fs::write(&generated, choose_codecs(&fs::read_to_string(&generated)?))?;
     }
     Ok(())
 }
 
-/// Routes the unary RPCs through `src/unary.rs`. The generator has no option for this.
-///
-/// If another version of it writes other text, its code stays as it is. That code works too, and
-/// the compiler then warns that the module is unused.
-fn share_unary_code(generated: &str) -> String {
+/// Routes the unary RPCs through `src/unary.rs`, and gives the servers the codec that checks
+/// requests. The generator has no option for either.
+fn choose_codecs(generated: &str) -> String {
     // Each RPC has this line once in the client and once in the server, before its call.
     const CODEC: &str = "let codec = crate::codec::Presized::default();";
     const CLIENT_CALL: &str = "self.inner.unary(req, path, codec)";
     const SERVER_CALL: &str = "grpc.unary(method, req)";
+    const ANY_SERVER: &str = "tonic::server::Grpc::new(codec)";
 
+    assert!(generated.contains(CODEC), "the generator writes other text than expected");
     let mut pieces = generated.split(CODEC);
     let mut code = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
         if piece.contains(SERVER_CALL) {
             code += "let (method, codec) = crate::unary::handler(method);";
+        } else if piece.contains(ANY_SERVER) {
+            code += "let codec = crate::codec::Checking::default();";
         } else if !piece.contains(CLIENT_CALL) {
             code += CODEC;
         }

@@ -7,9 +7,11 @@ use std::marker::PhantomData;
 use prost::Message;
 use tonic::{
     Status,
-    codec::{BufferSettings, Codec, EncodeBuf, Encoder},
+    codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 use tonic_prost::ProstDecoder;
+
+use crate::requests::{self, Shaped};
 
 /// Encodes `T` and decodes `U`.
 pub(crate) struct Presized<T, U>(PhantomData<(T, U)>);
@@ -44,5 +46,38 @@ impl<T: Message, U> Encoder for Presized<T, U> {
         // `encode` would compute the length again.
         message.encode_raw(buffer);
         Ok(())
+    }
+}
+
+/// The codec of servers. It encodes answers `A`, and checks requests `Q` before it decodes them.
+pub(crate) struct Checking<A, Q>(PhantomData<(A, Q)>);
+
+impl<A, Q> Default for Checking<A, Q> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<A: Message + 'static, Q: Shaped> Codec for Checking<A, Q> {
+    type Encode = A;
+    type Decode = Q;
+    type Encoder = Presized<A, Q>;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Presized<A, Q> {
+        Presized::default()
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self::default()
+    }
+}
+
+impl<A, Q: Shaped> Decoder for Checking<A, Q> {
+    type Item = Q;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Q>, Status> {
+        requests::decode(buffer).map(Some)
     }
 }

@@ -15,6 +15,7 @@ mod packed;
 pub mod patterns;
 mod placement;
 pub mod refusals;
+pub mod requests;
 pub mod route;
 pub mod services;
 pub mod sites;

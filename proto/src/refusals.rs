@@ -1,8 +1,39 @@
 //! The meaning of each kind of error, defined once for the server, for clients and for their test doubles.
 
-use tonic::Code;
+use prost::Message;
+use tonic::{Code, Status};
 
 use crate::v1::{Effect, ErrorDetail, ErrorKind};
+
+/// `google.rpc.Status`.
+#[derive(Message)]
+struct RpcStatus {
+    #[prost(int32, tag = "1")]
+    code: i32,
+    #[prost(string, tag = "2")]
+    message: String,
+    #[prost(message, repeated, tag = "3")]
+    details: Vec<AnyDetail>,
+}
+
+/// `google.protobuf.Any`.
+#[derive(Message)]
+struct AnyDetail {
+    #[prost(string, tag = "1")]
+    type_url: String,
+    #[prost(bytes = "vec", tag = "2")]
+    value: Vec<u8>,
+}
+
+/// A refusal as a gRPC status, with the detail packed in `google.rpc.Status`.
+#[must_use]
+pub fn status(detail: &ErrorDetail) -> Status {
+    let code = code(detail);
+    let type_url = "type.googleapis.com/quorate.v1.ErrorDetail".to_owned();
+    let details = vec![AnyDetail { type_url, value: detail.encode_to_vec() }];
+    let packed = RpcStatus { code: code as i32, message: detail.message.clone(), details };
+    Status::with_details(code, &detail.message, packed.encode_to_vec().into())
+}
 
 /// What a refusal means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

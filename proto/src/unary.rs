@@ -16,7 +16,10 @@ use tonic::{
     server::UnaryService,
 };
 
-use crate::codec::Presized;
+use crate::{
+    codec::{Checking, Presized},
+    requests::Shaped,
+};
 
 type AnyMessage = Box<dyn Any + Send + Sync>;
 
@@ -28,7 +31,7 @@ fn unboxed<T: 'static>(message: AnyMessage) -> T {
     *message.downcast().expect("the codec was made for the messages of this RPC")
 }
 
-/// [`Presized`] for messages in boxes.
+/// Another codec, for messages in boxes.
 #[derive(Clone, Copy)]
 pub(crate) struct AnyCodec {
     encode: fn(AnyMessage, &mut EncodeBuf<'_>) -> Result<(), Status>,
@@ -36,11 +39,13 @@ pub(crate) struct AnyCodec {
 }
 
 impl AnyCodec {
-    /// Encodes `T` and decodes `U`.
-    fn new<T: Message + 'static, U: Message + Default + 'static>() -> Self {
+    fn new<C>() -> Self
+    where
+        C: Codec<Decode: Message> + Default,
+    {
         Self {
-            encode: |message, buffer| Presized::<T, U>::default().encode(unboxed(message), buffer),
-            decode: |buffer| Ok(Presized::<T, U>::default().decoder().decode(buffer)?.map(boxed)),
+            encode: |message, buffer| C::default().encoder().encode(unboxed(message), buffer),
+            decode: |buffer| Ok(C::default().decoder().decode(buffer)?.map(boxed)),
         }
     }
 }
@@ -91,7 +96,7 @@ where
     Q: Message + 'static,
     A: Message + Default + 'static,
 {
-    let answer = client.unary(request.map(boxed), path, AnyCodec::new::<Q, A>()).await?;
+    let answer = client.unary(request.map(boxed), path, AnyCodec::new::<Presized<Q, A>>()).await?;
     Ok(answer.map(unboxed))
 }
 
@@ -113,12 +118,12 @@ impl UnaryService<AnyMessage> for AnyHandler {
 pub(crate) fn handler<H, Q, A>(mut typed: H) -> (AnyHandler, AnyCodec)
 where
     H: UnaryService<Q, Response = A, Future = BoxFuture<Response<A>, Status>> + Send + 'static,
-    Q: Message + Default + 'static,
+    Q: Shaped,
     A: Message + 'static,
 {
     let handler = AnyHandler(Box::new(move |request| {
         let answer = typed.call(request.map(unboxed));
         Box::pin(async move { Ok(answer.await?.map(boxed)) })
     }));
-    (handler, AnyCodec::new::<A, Q>())
+    (handler, AnyCodec::new::<Checking<A, Q>>())
 }

@@ -124,7 +124,7 @@ where
 }
 
 /// Reads a body to its end, or until the connection breaks.
-async fn discard(body: impl HttpBody) {
+pub(super) async fn discard(body: impl HttpBody) {
     let mut body = pin!(body);
     while let Some(Ok(_)) = poll_fn(|waker| body.as_mut().poll_frame(waker)).await {}
 }

@@ -2,7 +2,7 @@
 //! mapped in `errors`, and nowhere else.
 //!
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
-//! - `cluster_check`, `append_limit`, `context`: what every call passes through.
+//! - `cluster_check`, `entrance`, `append_limit`, `context`: what every call passes through.
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
@@ -33,6 +33,7 @@ mod cursors;
 mod digests;
 mod disk_space;
 pub mod drain;
+pub mod entrance;
 pub mod errors;
 pub mod forward;
 pub mod health;

@@ -27,3 +27,6 @@ pub use self::{
     client::{Backlog, CLIENT_KEEPALIVE, ClientConnection, ClientInfo, TailSlots},
     incoming::{IncomingConnection, Protocol},
 };
+
+/// The largest request of a call that needs no credentials. A few certificates fit into it.
+pub const MAX_ANONYMOUS_BYTES: usize = 64 << 10;

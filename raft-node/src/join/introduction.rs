@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, service::Routes, transport::Server};
 use super::founder::Waiting;
 use crate::{
     certificates::Security,
-    connections::{Acceptor, Protocol, descriptors, secure::PortSecurity},
+    connections::{Acceptor, MAX_ANONYMOUS_BYTES, Protocol, descriptors, secure::PortSecurity},
     listen::{Port, ReservedPorts},
     observe::{
         Metrics,
@@ -115,7 +115,8 @@ fn serve(
     // Without this route, clients would get UNIMPLEMENTED, and would not try another node.
     let not_yet =
         axum::routing::post(move || async move { refusal().into_http::<axum::body::Body>() });
-    let routes = Routes::new(JoinServiceServer::new(answers)).into_axum_router();
+    let service = JoinServiceServer::new(answers).max_decoding_message_size(MAX_ANONYMOUS_BYTES);
+    let routes = Routes::new(service).into_axum_router();
     let routes = routes.route("/quorate.v1.LogService/{method}", not_yet);
     Ok(runtime::spawn(async move {
         let served = Server::builder()

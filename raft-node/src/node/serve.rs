@@ -20,6 +20,7 @@ use crate::{
         append_limit::AppendLimitLayer,
         cluster_check::ClusterCheckLayer,
         copy::Copies,
+        entrance::EntranceLayer,
         health::Checks,
         join::{ByName, Joining},
         read::Verbatim,
@@ -27,7 +28,7 @@ use crate::{
     },
     config::Config,
     connections::{
-        Acceptor, CLIENT_KEEPALIVE, ClientConnection, Protocol,
+        Acceptor, CLIENT_KEEPALIVE, ClientConnection, MAX_ANONYMOUS_BYTES, Protocol,
         descriptors::{self, Shares},
     },
     listen::{Port, ReservedPorts},
@@ -157,8 +158,9 @@ pub(super) fn client_server(config: &Config) -> Server {
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
 }
 
-/// The services for clients and operators, with the check of the cluster and the limit on appends.
-type ClientRouter = Router<Stack<AppendLimitLayer, Stack<ClusterCheckLayer, Identity>>>;
+/// The services for clients and operators, with the checks of the cluster and the caller, and the limit on appends.
+type ClientRouter =
+    Router<Stack<AppendLimitLayer, Stack<EntranceLayer, Stack<ClusterCheckLayer, Identity>>>>;
 
 fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientRouter, Fatal> {
     let config = &parts.config;
@@ -202,15 +204,19 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let failed = |e| Fatal::new(ExitCode::Software, format!("gRPC reflection: {e}"));
+    let health = Checks { vitals, stop: parts.context.stop.clone() }.server();
+    let reflection_v1 = reflection().build_v1().map_err(failed)?;
+    let reflection_alpha = reflection().build_v1alpha().map_err(failed)?;
     Ok(client_server(config)
         .layer(ClusterCheckLayer::new(parts.context.clone()))
+        .layer(EntranceLayer { context: parts.context.clone(), max_request_bytes: max_request })
         .layer(append_limit)
         .add_service(Verbatim(logs))
         .add_service(admin)
         .add_service(copies)
         .add_service(JoinServiceServer::new(ByName(joining)))
-        .add_service(Checks { vitals, stop: parts.context.stop.clone() }.server())
-        .add_service(reflection().build_v1().map_err(failed)?)
+        .add_service(health.max_decoding_message_size(MAX_ANONYMOUS_BYTES))
+        .add_service(reflection_v1.max_decoding_message_size(MAX_ANONYMOUS_BYTES))
         // For Python's tools and older ones.
-        .add_service(reflection().build_v1alpha().map_err(failed)?))
+        .add_service(reflection_alpha.max_decoding_message_size(MAX_ANONYMOUS_BYTES)))
 }

@@ -7,7 +7,7 @@ use quorate_proto::raft::v1::{self as pb, peer_service_server::PeerService};
 use quorate_tls::identity::Identity;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, service::interceptor::InterceptedService};
 
 use super::{
     channel, endpoint::PeerEndpoint, hang_up::StreamWatch, host::HostTable, options::PeerOptions,
@@ -46,9 +46,20 @@ pub async fn serve(
         options.connections,
     );
     channel::server(options)
-        .add_service(service)
+        .add_service(InterceptedService::new(service, refuse_clients))
         .serve_with_incoming_shutdown(incoming.into_stream(), shutdown)
         .await
+}
+
+/// Refuses a client's certificate before any request is read. The handshake accepts it, because it has the
+/// same authority as those of the nodes.
+fn refuse_clients(call: Request<()>) -> Result<Request<()>, Status> {
+    match call.extensions().get::<Peer>().and_then(Peer::identity) {
+        Some(Identity::Client { .. }) => Err(Status::permission_denied(
+            "this port is for nodes, and the certificate is a client's; use the port for clients",
+        )),
+        _ => Ok(call),
+    }
 }
 
 type Replies<T> = BoxStream<'static, Result<T, Status>>;

@@ -23,6 +23,7 @@ mod forwarding;
 mod full_disk;
 mod fuzz;
 mod health;
+mod heavy_requests;
 mod hung_disk;
 mod identity;
 mod levels;

@@ -165,6 +165,11 @@ async fn certificates_name_nodes_and_principals() {
         let hello = peer.hello(hello).await;
         let refused = hello.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied);
         assert_eq!(refused, !accepted, "{own}: {hello:?}");
+        if own == "root" {
+            let stream = peer.append(tokio_stream::pending()).await;
+            assert_eq!(stream.err().map(|status| status.code()), Some(Code::PermissionDenied));
+            continue;
+        }
         let frame = ControlFrame {
             identity: identity.clone(),
             seq: 1,

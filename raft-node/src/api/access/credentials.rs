@@ -53,8 +53,19 @@ impl Credentials {
         Self::of_parts(request.metadata(), request.extensions())
     }
 
+    /// The credentials of a call. They stay with it, so that its token is hashed once.
+    pub(in crate::api) fn of_call<B>(call: &mut http::Request<B>) -> &Self {
+        let metadata = MetadataMap::from_headers(std::mem::take(call.headers_mut()));
+        let credentials = Self::of_parts(&metadata, call.extensions());
+        *call.headers_mut() = metadata.into_headers();
+        call.extensions_mut().get_or_insert(credentials)
+    }
+
     /// Not generic, so that it is compiled once for all types of requests.
     fn of_parts(metadata: &MetadataMap, extensions: &Extensions) -> Self {
+        if let Some(known) = extensions.get::<Self>() {
+            return known.clone();
+        }
         let peer = extensions.get::<ClientInfo>().map(|info| info.peer.clone());
         let token = metadata.get("authorization").map(|header| {
             let header = header.to_str().map_err(drop)?;

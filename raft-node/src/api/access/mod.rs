@@ -5,6 +5,7 @@
 //! (`quorate_state_machine::access`), which is what a revocation relies on.
 //!
 //! - `credentials`: a call's credentials, a certificate or a token.
+//! - `strangers`: refuses a call before its requests are read.
 //! - `certificates`: refuses revoked certificates; `revocation`: revokes them.
 //! - `uses`: the credentials in use that expire soon.
 //! - `needs`: the permissions that a request needs; `refusals`: what a caller without them is told.
@@ -31,6 +32,7 @@ mod refusals;
 mod revocation;
 mod salvage;
 mod service;
+mod strangers;
 mod table;
 mod uses;
 

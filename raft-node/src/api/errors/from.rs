@@ -1,7 +1,6 @@
 //! Failures of the layers below the edge, as callers see them.
 
-use prost::Message;
-use quorate_proto::v1::{Effect, ErrorDetail, ErrorKind};
+use quorate_proto::v1::{Effect, ErrorKind};
 use quorate_state_machine::{
     batch::BatchError, limits::LimitExceeded, types::GroupId, view::ViewError,
 };
@@ -49,10 +48,8 @@ impl From<NoReplica> for ApiError {
 impl ApiError {
     /// What another node has answered to a relayed read, or why it has not.
     pub(in crate::api) fn of_replica(node: NodeId, status: &Status) -> Self {
-        let packed = tonic_types::pb::Status::decode(status.details()).unwrap_or_default();
-        let detail = packed.details.first().and_then(|any| ErrorDetail::decode(&*any.value).ok());
         // Those two would be taken as statements about this node, and about the caller's credentials.
-        match detail.filter(|detail| {
+        match super::detail_of(status).filter(|detail| {
             !matches!(detail.kind(), ErrorKind::ShuttingDown | ErrorKind::NotAuthenticated)
         }) {
             Some(detail) => Self(Box::new(detail)),

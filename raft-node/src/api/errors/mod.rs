@@ -26,9 +26,6 @@ use crate::{
     read::forward::{MAX_FORWARDED, NotForwarded},
 };
 
-/// Type URL of our detail inside `google.rpc.Status`.
-const DETAIL_TYPE: &str = "type.googleapis.com/quorate.v1.ErrorDetail";
-
 /// Suggested wait before a retry when no leader is known: about one heartbeat.
 const NO_LEADER_RETRY_MS: u64 = 50;
 
@@ -89,11 +86,13 @@ impl ApiError {
     /// know it. All requests before it were answered, and none after it was processed. Sending it
     /// again would end the next stream as well.
     pub fn unread(why: &Status) -> Self {
+        let detail = detail_of(why).unwrap_or_default();
         Self::invalid(format!(
             "a request on this stream could not be read ({}); neither it nor the requests after it \
              had any effect",
             why.message()
         ))
+        .limited_by(&detail.limit, detail.limit_value)
     }
 
     /// Something this version or this replica does not offer.
@@ -303,16 +302,7 @@ impl ApiError {
     /// As a gRPC status, the detail packed in `google.rpc.Status`.
     #[must_use]
     pub fn into_status(self) -> Status {
-        let code = refusals::code(&self.0);
-        let status = tonic_types::pb::Status {
-            code: code as i32,
-            message: self.0.message.clone(),
-            details: vec![prost_types::Any {
-                type_url: DETAIL_TYPE.to_owned(),
-                value: self.0.encode_to_vec(),
-            }],
-        };
-        let mut answer = Status::with_details(code, self.0.message, status.encode_to_vec().into());
+        let mut answer = refusals::status(&self.0);
         match &self.0.header {
             Some(header) => metadata::put_header(answer.metadata_mut(), header),
             None => metadata::put_age(answer.metadata_mut(), self.0.age_ms),
@@ -325,6 +315,12 @@ impl From<ApiError> for Status {
     fn from(error: ApiError) -> Self {
         error.into_status()
     }
+}
+
+/// The refusal in a status, if it has one.
+fn detail_of(status: &Status) -> Option<ErrorDetail> {
+    let packed = tonic_types::pb::Status::decode(status.details()).ok()?;
+    ErrorDetail::decode(&*packed.details.first()?.value).ok()
 }
 
 /// An age on the wire. Rounded up, because an upper bound must never be below the true value.

@@ -6,6 +6,7 @@
 //! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message; `packings`: in which form.
 //! - `serve`, `many`, `tail`, `tail_many`: the RPCs; `outlet`: where a tail's messages go.
+//! - `pieces`: divides the large requests of `many`.
 //! - `table`: the RPCs that read a table's rows; `filter`: a tail of some keys.
 //! - `archive`: records before the local start offset.
 //! - `verbatim`: how their batches are sent without a copy.
@@ -18,6 +19,7 @@ mod leaderless;
 mod many;
 mod outlet;
 mod packings;
+mod pieces;
 mod serve;
 mod source;
 mod table;
@@ -41,6 +43,7 @@ use tonic::Status;
 
 #[cfg(feature = "archive")]
 pub use self::archive::StoredArchive;
+pub(super) use self::pieces::in_pieces;
 pub use self::{
     archive::{Archive, ArchiveReads, Batches},
     verbatim::Verbatim,

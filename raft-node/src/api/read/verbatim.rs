@@ -38,7 +38,7 @@ const PACKED_BYTES: u32 = 2;
 const SHARED_BYTES: usize = 32 << 10;
 
 /// A gRPC message begins with a flag for compression and its length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Where a handler leaves its answers.
 #[derive(Clone, Default)]

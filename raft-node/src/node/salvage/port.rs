@@ -18,7 +18,10 @@ use tonic::service::Routes;
 
 use super::args::Address;
 use crate::{
-    api::{context::Context, copy::Copies, read::Verbatim, salvage, service::Logs},
+    api::{
+        context::Context, copy::Copies, entrance::EntranceLayer, read::Verbatim, salvage,
+        service::Logs,
+    },
     config::Config,
     connections::{
         Acceptor, ClientConnection, Protocol,
@@ -117,14 +120,16 @@ impl Port {
         let logs = LogServiceServer::new(Logs { context: context.clone() })
             .max_decoding_message_size(max_request)
             .max_encoding_message_size(MAX_RESPONSE_BYTES);
+        let entrance = EntranceLayer { context: context.clone(), max_request_bytes: max_request };
         let copies = CopyServiceServer::new(Copies { context })
             .max_decoding_message_size(max_request)
             .max_encoding_message_size(MAX_RESPONSE_BYTES);
         let refuse =
             async || salvage::needs_a_cluster().into_status().into_http::<axum::body::Body>();
         let routes = Routes::new(Verbatim(logs)).add_service(copies);
-        let router =
-            client_server(config).add_routes(routes.into_axum_router().fallback(refuse).into());
+        let router = client_server(config)
+            .layer(entrance)
+            .add_routes(routes.into_axum_router().fallback(refuse).into());
         let limit = Shares::of(descriptors::raise(), config.groups).clients;
         let acceptor = Acceptor::new(self.listener, "client", Protocol::Http2, security, limit);
         let incoming = acceptor.into_stream().map_ok(ClientConnection::new);
