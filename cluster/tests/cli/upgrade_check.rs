@@ -1,6 +1,8 @@
 //! `quorate upgrade check` on the status pages of real nodes.
 
-use std::process::Output;
+use std::{fs, process::Output};
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::cluster::{self, Cluster, text};
 
@@ -58,4 +60,32 @@ fn a_cluster_with_placement_does_not_shrink_before_its_members_are_removed() {
     refuses(&cluster, &["--keep", &kept], "Remove it first: quorate member remove 4");
     cluster.ok(&["member", "remove", "4", "--timeout", "2m"]);
     cluster.wait("the check passes", |cluster| check(cluster, &["--keep", &kept]).status.success());
+}
+
+#[test]
+fn nothing_approves_the_restart_of_a_node_that_cannot_put_its_files_back() {
+    let cluster = Cluster::of(3);
+    cluster.ok(&["log", "create", "orders"]);
+    for (node, folder) in [(1, "groups/0"), (2, "log")] {
+        passes(&cluster, &[]);
+        // A plain file takes the folder's place in one step, so the node can't make another.
+        let path = cluster.data_of(node).join(folder);
+        let aside = cluster.path(&format!("aside-{node}"));
+        fs::write(&aside, "").unwrap();
+        renameat_with(CWD, &path, CWD, &aside, RenameFlags::EXCHANGE).unwrap();
+        fs::remove_dir_all(&aside).unwrap();
+
+        let refusal = cluster.fails(&["node", "drain", &node.to_string()], 1);
+        assert!(refusal.contains("might not start again"), "{refusal}");
+        let address = cluster.address(node);
+        refuses(&cluster, &["--first", quorate_kit::sdk::short(&address)], "might not start again");
+        cluster.wait("verify names the loss", |cluster| {
+            let verified = cluster.quorate(&["verify", "--deep", "--timeout", "2s"]);
+            assert!(!verified.status.success(), "{verified:?}");
+            text(&verified.stdout).contains(&format!("node {node} has found damage in the files"))
+        });
+        fs::remove_file(&path).unwrap();
+    }
+    passes(&cluster, &[]);
+    cluster.ok(&["verify", "--deep"]);
 }

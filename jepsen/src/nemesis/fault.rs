@@ -6,6 +6,7 @@ use quorate_jepsen_core::named;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    lost_files::Files,
     members::{Change, Meanwhile},
     shape::Shape,
     target::Target,
@@ -119,6 +120,8 @@ pub enum Fault {
     HungDisk,
     /// A bit of a stored record is flipped while its node runs. The cluster has to repair it.
     RottenByte { target: Target },
+    /// Files disappear under running nodes. Each has to put them back, and is then killed and restarted.
+    LostFile { target: Target, files: Files },
     /// A bit of an archived record is flipped. The archiver has to replace its chain.
     ArchiveRot,
     /// The store refuses the archiver's commits, and the archiver is killed.
@@ -198,6 +201,7 @@ impl Fault {
             Self::RefuseCommits => Kind::RefuseCommits,
             Self::HungDisk => Kind::HungDisk,
             Self::RottenByte { .. } => Kind::RottenByte,
+            Self::LostFile { .. } => Kind::LostFile,
             Self::Kill { .. } => Kind::Kill,
             Self::Pause { .. } => Kind::Pause,
             Self::ReplyLoss { .. } => Kind::ReplyLoss,
@@ -256,7 +260,7 @@ impl Kind {
             Self::ClockJump | Self::FastClock => &[Need::Clocks],
             Self::SlowDisk | Self::StallDisk | Self::HungDisk => &[Need::FaultyDisks],
             Self::DiskFull | Self::SyncError | Self::QuickRestart => &[Need::FaultyDisks],
-            Self::BitFlip | Self::BitRot | Self::RottenByte => &[Need::Files],
+            Self::BitFlip | Self::BitRot | Self::RottenByte | Self::LostFile => &[Need::Files],
             Self::ArchiveRot | Self::RefuseCommits => &[Need::Service(Service::Archiver)],
             Self::PowerAll => &[Need::Power],
             Self::ExpiringCertificate => &[Need::Secured],
@@ -336,6 +340,8 @@ named! {
         HungDisk = "hung-disk",
         /// Flips a bit of a stored record under a running node, which must repair it.
         RottenByte = "rotten-byte",
+        /// Deletes files of one running node or of all, which must put them back.
+        LostFile = "lost-file",
         /// Flips a bit in an archive, which must be reported and replaced by a new full copy.
         ArchiveRot = "archive-rot",
         /// Makes the store refuse the commits of an archiver, which is then killed.

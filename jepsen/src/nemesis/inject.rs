@@ -8,7 +8,9 @@ use quorate_jepsen_core::seed::Seed;
 use super::{
     archives, clocks, consensus, credentials, disks,
     fault::{Fault, Kind},
-    links, members, processes, rot,
+    links,
+    lost_files::{self, Files},
+    members, processes, rot,
     rotten_byte::{self, Place},
     shape::Shape,
     strike::{Effect, Strike},
@@ -91,6 +93,10 @@ impl Fault {
             Kind::RefuseCommits => Self::RefuseCommits,
             Kind::HungDisk => Self::HungDisk,
             Kind::RottenByte => Self::RottenByte { target: one },
+            Kind::LostFile => Self::LostFile {
+                target: *seed.pick(&[one, Target::All]),
+                files: Files::draw(turn, seed),
+            },
             Kind::NoMajority => Self::Kill { target: Target::Majority },
             Kind::KillZone => Self::Kill { target: Target::Zone },
             Kind::ExpiringCertificate => {
@@ -165,6 +171,7 @@ impl Fault {
             // Among several groups and sites, the clients' records may all be elsewhere.
             Self::BitRot { target } => rotten_byte::rot(strike, target, Place::Table).await,
             Self::RottenByte { target } => rotten_byte::rot(strike, target, Place::Segment).await,
+            Self::LostFile { target, files } => lost_files::delete(strike, target, files).await,
             Self::Member { change, meanwhile, after_ms } => {
                 members::change(strike, change, meanwhile, after_ms).await
             }

@@ -12,6 +12,7 @@ mod disks;
 pub mod fault;
 pub mod inject;
 mod links;
+pub mod lost_files;
 mod member_commands;
 pub mod members;
 mod processes;

@@ -46,6 +46,9 @@ const WATCH_EVERY: Duration = Duration::from_millis(250);
 /// Timeout for the answer of the leader of group 0.
 const ASK_FOR: Duration = Duration::from_secs(6);
 
+/// Timeout for the check of this node's files.
+const CHECK_FILES_FOR: Duration = Duration::from_secs(2);
+
 /// Election timeouts that the other voters get to elect a leader among themselves.
 const HEAD_START: u32 = 3;
 
@@ -304,8 +307,23 @@ pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
     }
 }
 
-/// Fails if this node is needed.
+/// Fails if this node might not start again.
+async fn check_restart(context: &Context) -> Result<(), ApiError> {
+    // A node whose disk hangs can still be drained. The last check counts then.
+    let _late = runtime::timeout(CHECK_FILES_FOR, context.repair.check_files()).await;
+    let Some(why) = context.repair.findings.obstacle_to_restart() else { return Ok(()) };
+    let message = format!(
+        "this node is not drained, because it might not start again: {why}. Wait until the alarm \
+         data_damaged has ended, or force the drain"
+    );
+    Err(ApiError::of(ErrorKind::Conflict, message))
+}
+
+/// Fails if this node is needed, or might not start again.
 async fn decide(context: &Context, dialer: &Dialer, force: bool) -> Result<(), ApiError> {
+    if !force {
+        check_restart(context).await?;
+    }
     let first = context.replicas.first().group();
     if first.state().level() >= FormatLevel::SEALS {
         let request = RecordDrainRequest { drained: true, force, ..Default::default() };

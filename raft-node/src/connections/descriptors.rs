@@ -15,6 +15,9 @@ pub const HTTP: usize = 64;
 /// The highest limit of a process, by default (`fs.nr_open` of the kernel).
 const MOST: u64 = 1 << 20;
 
+/// Snapshots get an eighth of [`OF_THE_NODE`], and a quarter of what is left after this many clients.
+const CLIENTS_FIRST: u64 = 4096;
+
 /// The usual limit.
 const USUAL: u64 = 1024;
 
@@ -45,6 +48,8 @@ pub struct Shares {
     pub clients: usize,
     /// Other nodes.
     pub peers: usize,
+    /// Not connections: the files that snapshots keep open.
+    pub snapshots: u64,
 }
 
 impl Shares {
@@ -58,8 +63,13 @@ impl Shares {
         let files = (OF_THE_NODE + states).min(limit / 2);
         let peers = (limit / 8).min(1024);
         let clients = (limit - files - peers).saturating_sub(HTTP as u64);
+        let spare = clients.saturating_sub(CLIENTS_FIRST) / 4;
         let count = |n: u64| usize::try_from(n.max(1)).expect("at most a million");
-        Self { clients: count(clients), peers: count(peers) }
+        Self {
+            clients: count(clients - spare),
+            peers: count(peers),
+            snapshots: files.min(OF_THE_NODE) / 8 + spare,
+        }
     }
 }
 
@@ -70,13 +80,16 @@ mod tests {
     #[test]
     fn the_node_keeps_what_its_own_files_need() {
         let shares = |limit, groups| {
-            let Shares { clients, peers } = Shares::of(limit, groups);
+            let Shares { clients, peers, .. } = Shares::of(limit, groups);
             [clients, peers]
         };
         assert_eq!(shares(1024, 1), [320, 128]);
         assert_eq!(shares(4096, 1), [2752, 512]);
         assert_eq!(shares(4096, 100), [1472, 512], "half of it at least");
-        assert_eq!(shares(1 << 20, 16), [(1 << 20) - 256 - 8192 - 1024 - HTTP, 1024]);
+        assert_eq!(
+            Shares::of(1 << 20, 16),
+            Shares { clients: 780_304, peers: 1024, snapshots: 258_768 }
+        );
         assert_eq!(shares(u64::MAX, 1), shares(1 << 20, 1), "no limit");
         assert_eq!(shares(0, 1), [1, 1]);
     }

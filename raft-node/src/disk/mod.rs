@@ -4,11 +4,13 @@
 //! - `reserve`: space that is set aside so that a full node can still flush, trim and vote.
 //! - `full`: when appends are refused, and what the operator is told.
 //! - `activity`: shows whether a write is under way; `health`: whose disks complete their writes.
+//! - `open_files`: puts a deleted file back from a descriptor that is still open.
 //! - `remove`: frees large files without stalling the log's writes.
 
 pub mod activity;
 pub mod full;
 pub mod health;
+pub mod open_files;
 pub mod remove;
 pub mod reserve;
 pub mod volume;

@@ -74,7 +74,7 @@ impl Segment {
 }
 
 impl LogStore {
-    fn in_use(&self) -> Vec<Arc<Segment>> {
+    pub(super) fn in_use(&self) -> Vec<Arc<Segment>> {
         self.inner.shared.in_use.lock().iter().filter_map(Weak::upgrade).collect()
     }
 

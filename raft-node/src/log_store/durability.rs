@@ -13,6 +13,9 @@ use rustix::fs::{FlockOperation, flock};
 use super::{buffer::AlignedBuffer, frame::BLOCK};
 use crate::durable;
 
+/// The only temporary file in the log's directory. Every release removes it at a start.
+pub const TEMPORARY: &str = "probe";
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
@@ -78,14 +81,15 @@ impl Method {
 /// # Errors
 /// Those of the write, if the setting requires direct writes.
 pub fn probe(dir: &Path, setting: Durability) -> io::Result<Method> {
-    let path = dir.join("probe");
+    let path = dir.join(TEMPORARY);
     let remove = || match std::fs::remove_file(&path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         _ => Ok(()),
     };
+    // A process that was killed may have left the file, even as a link to a segment.
+    remove()?;
     if setting == Durability::Fdatasync {
-        // A start that was killed may have left the file.
-        return remove().map(|()| Method::Fdatasync);
+        return Ok(Method::Fdatasync);
     }
     let attempt = || -> io::Result<()> {
         File::create(&path)?.set_len(BLOCK as u64)?;

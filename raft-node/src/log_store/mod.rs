@@ -17,7 +17,8 @@
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
 //! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
-//! (the log of a stopped node), `space` and `overtake` (a full disk), `damage`, `correction`, `gap`.
+//! (the log of a stopped node), `space` and `overtake` (a full disk), `damage`, `correction`, `gap`,
+//! `lost_files`.
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
@@ -31,6 +32,7 @@ mod frame;
 mod frozen;
 mod gap;
 mod group;
+mod lost_files;
 mod overtake;
 mod prepare;
 mod read;
@@ -162,6 +164,7 @@ pub fn is_begun(dir: &Path) -> io::Result<bool> {
 }
 
 struct Inner {
+    dir: PathBuf,
     shared: Arc<Shared>,
     method: durability::Method,
     segment_bytes: u64,
@@ -280,13 +283,20 @@ impl LogStore {
             preparer,
             buffer: AlignedBuffer::new(1 << 20),
             evictions: Evictions::default(),
-            _lock: lock,
+            lock,
+            is_closing: false,
         };
         let thread = thread::Builder::new()
             .name("log-sync".to_owned())
             .spawn(move || writer.run())
             .map_err(io)?;
-        let inner = Inner { shared, method, segment_bytes, thread: Mutex::new(Some(thread)) };
+        let inner = Inner {
+            dir: dir.to_owned(),
+            shared,
+            method,
+            segment_bytes,
+            thread: Mutex::new(Some(thread)),
+        };
         Ok((Self { inner: Arc::new(inner) }, report))
     }
 

@@ -28,7 +28,7 @@ use super::{
     space::Pressure,
     spare::{Spare, ZeroPace},
 };
-use crate::disk::{full::is_disk_full, volume};
+use crate::disk::{full::is_disk_full, open_files::is_missing, volume};
 
 /// Interval between attempts to allocate a segment on a full disk.
 pub(super) const FULL_DISK_RETRY: Duration = Duration::from_millis(100);
@@ -192,7 +192,13 @@ impl Preparer {
 
     /// Frees a segment without needed entries.
     pub fn recycle(&self, segment: Arc<Segment>) {
+        segment.is_freed.store(true, Ordering::Release);
         self.send(Job::Recycle(segment));
+    }
+
+    /// Forgets the spares whose files are gone.
+    pub fn forget_missing(&self) {
+        self.pool.ready().retain(|spare| spare.path.exists());
     }
 
     /// Number of spares that are ready.
@@ -229,6 +235,10 @@ impl Pool {
 
     fn sync_names(&self) -> Result<(), Failure> {
         self.disk.sync_dir(&self.dir).map_err(|error| {
+            // No sync was attempted, and the sync thread makes the directory again.
+            if is_missing(&error) {
+                return Failure::Temporary(error);
+            }
             let why = format!("names in {} could not be made durable: {error}", self.dir.display());
             Failure::Final(io::Error::new(error.kind(), why))
         })

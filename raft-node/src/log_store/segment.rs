@@ -6,7 +6,10 @@ use std::{
     io,
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -16,11 +19,11 @@ use rustix::fs::{Advice, fadvise};
 use super::{
     buffer::AlignedBuffer,
     correction::Correction,
-    durability::{Disk, Method},
+    durability::{Disk, Method, TEMPORARY},
     frame::blocks,
     state::{GroupLogState, Point, VoteRecord},
 };
-use crate::disk::volume::is_lost_and_found;
+use crate::disk::{open_files, volume::is_lost_and_found};
 
 const MAGIC: &[u8; 8] = b"QRTLOGS1";
 
@@ -164,7 +167,11 @@ pub struct Segment {
     /// Position of its first byte in the node's log as a whole, to compute distances.
     pub start: u64,
     /// Reads entries that are not cached. Uses the page cache.
-    reader: File,
+    reader: Mutex<Arc<File>>,
+    /// The size of its file, which never changes.
+    length: u64,
+    /// The log does not need it any more, so its file may be gone.
+    pub is_freed: AtomicBool,
     /// The highest index of each group with entries in it.
     highest: Mutex<BTreeMap<u32, u64>>,
     /// Whether batches are still written to it.
@@ -204,7 +211,9 @@ impl Segment {
             path,
             salt,
             start: id * bytes,
-            reader,
+            length: reader.metadata()?.len(),
+            reader: Mutex::new(Arc::new(reader)),
+            is_freed: AtomicBool::new(false),
             highest,
             is_current,
             written: AtomicU64::new(0),
@@ -213,12 +222,39 @@ impl Segment {
         })
     }
 
+    fn reader(&self) -> Arc<File> {
+        self.reader.lock().clone()
+    }
+
+    /// Whether the log needs it, but its path does not lead to its file.
+    pub(super) fn is_lost(&self) -> io::Result<bool> {
+        Ok(!open_files::is_at(&self.reader(), &self.path)?
+            && !self.is_freed.load(Ordering::Acquire))
+    }
+
+    /// Marks it as damaged if its file was cut short.
+    pub(super) fn check_length(&self) -> io::Result<()> {
+        if self.reader().metadata()?.len() < self.length {
+            self.note_failure(&io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(())
+    }
+
+    /// Makes its path lead to its content again.
+    pub(super) fn put_back(&self) -> io::Result<()> {
+        assert!(self.is_sealed(), "a segment is copied only after its last write");
+        let file =
+            open_files::put_back(&self.reader(), &self.path, &self.path.with_file_name(TEMPORARY))?;
+        *self.reader.lock() = Arc::new(file);
+        Ok(())
+    }
+
     /// Drops it from the page cache, so that the next read comes from the disk.
     ///
     /// # Errors
     /// A file system error.
     pub fn evict(&self) -> io::Result<()> {
-        Ok(fadvise(&self.reader, 0, None, Advice::DontNeed)?)
+        Ok(fadvise(self.reader(), 0, None, Advice::DontNeed)?)
     }
 
     /// Reads `length` bytes at `at`.
@@ -227,7 +263,7 @@ impl Segment {
     /// A file system error.
     pub fn read(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
-        self.reader.read_exact_at(&mut bytes, at)?;
+        self.reader().read_exact_at(&mut bytes, at)?;
         for correction in self.corrections.lock().iter() {
             if let Some(byte) =
                 correction.at.checked_sub(at as usize).and_then(|at| bytes.get_mut(at))
@@ -247,13 +283,16 @@ impl Segment {
     }
 
     /// Whether its file can become a new segment of `bytes`. Not so if the setting was changed, or if a state or a
-    /// snapshot has a hard link to it, or if it is damaged.
+    /// snapshot has a hard link to it, or if it is damaged. A snapshot whose link was deleted still pins it.
     ///
     /// # Errors
     /// A file system error.
     pub fn is_reusable(&self, bytes: u64) -> io::Result<bool> {
-        let file = self.reader.metadata()?;
-        Ok(file.len() == bytes && file.nlink() <= 1 && !self.is_damaged())
+        let file = self.reader().metadata()?;
+        Ok(file.len() == bytes
+            && file.nlink() == 1
+            && !self.is_damaged()
+            && !open_files::is_pinned(&self.reader())?)
     }
 
     /// The highest index of each group with entries in it.
@@ -302,7 +341,7 @@ pub fn list(dir: &Path) -> io::Result<(BTreeMap<u64, PathBuf>, Vec<PathBuf>)> {
             segments.insert(id, path);
         } else if name.ends_with(SPARE_SUFFIX) {
             spares.push(path);
-        } else {
+        } else if name != TEMPORARY {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("{} does not belong to the Raft log; move it elsewhere", path.display()),

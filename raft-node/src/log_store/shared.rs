@@ -54,6 +54,8 @@ pub(super) enum Op {
     Broken(io::Error),
     /// Leaves the current segment if it is damaged, and frees old ones.
     ShedDamage,
+    /// Puts back the segments whose files are lost.
+    PutFilesBack,
     /// Begin a new segment, if the current one has this salt.
     Seal(u64),
     /// Adapt the number of spares to the [`Pressure`].
@@ -78,6 +80,7 @@ impl Op {
             | Self::Seal(_)
             | Self::AdaptSpares
             | Self::ShedDamage
+            | Self::PutFilesBack
             | Self::Close => {}
         }
     }
@@ -168,6 +171,8 @@ pub(super) struct Shared {
     pub lacks_spare: AtomicBool,
     /// The sync thread is waiting for space.
     pub lacks_segment: AtomicBool,
+    /// Why the sync thread can't put lost files back.
+    pub obstacle: Mutex<Option<String>>,
 }
 
 impl Shared {
@@ -189,6 +194,7 @@ impl Shared {
             headroom_bytes: AtomicU64::new(0),
             lacks_spare: AtomicBool::new(false),
             lacks_segment: AtomicBool::new(false),
+            obstacle: Mutex::default(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fs::File,
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
     time::Instant,
 };
@@ -26,6 +26,7 @@ use super::{
     shared::{Counters, Op, Shared},
     state::{GroupLogState, Point},
 };
+use crate::disk::open_files;
 
 /// Maximum bytes of frames in one batch. Bounds the buffer, and how long the first call waits for
 /// the last.
@@ -72,7 +73,9 @@ pub(super) struct Writer {
     pub buffer: AlignedBuffer,
     pub evictions: Evictions,
     /// Keeps the directory locked.
-    pub _lock: File,
+    pub lock: File,
+    /// The calls that are being written are the last ones.
+    pub is_closing: bool,
 }
 
 impl Writer {
@@ -88,6 +91,7 @@ impl Writer {
             self.shared.take(&mut ops);
             let _busy = shared.writes.begin();
             let closing = ops.iter().any(|op| matches!(op, Op::Close));
+            self.is_closing = closing;
             if ops.iter().any(|op| matches!(op, Op::Append { .. })) {
                 crate::crash_point!("log.append.queued");
             }
@@ -120,7 +124,7 @@ impl Writer {
         }
     }
 
-    fn current(&self) -> &Arc<Segment> {
+    pub fn current(&self) -> &Arc<Segment> {
         self.segments.back().expect("there is always a current segment")
     }
 
@@ -134,6 +138,7 @@ impl Writer {
         let mut broken = None;
         let mut sheds_damage = false;
         let mut seals = false;
+        let mut has_lost_files = false;
         for op in ops {
             match op {
                 // A planted fault: the disk gets a vote of the previous term instead.
@@ -143,6 +148,7 @@ impl Writer {
                 }
                 Op::Broken(error) => broken = Some(error),
                 Op::ShedDamage => sheds_damage = true,
+                Op::PutFilesBack => has_lost_files = true,
                 Op::Seal(salt) => seals |= salt == self.current().salt,
                 Op::AdaptSpares => {
                     self.preparer.adapt();
@@ -153,6 +159,9 @@ impl Writer {
         }
         if let Some(error) = broken {
             return Err(error);
+        }
+        if has_lost_files {
+            self.put_files_back(&mut pieces)?;
         }
         // Without a spare, all calls might have to wait for space.
         if seals && self.preparer.ready() > 0 {
@@ -273,10 +282,12 @@ impl Writer {
         assert!(self.at >= BLOCK as u64, "a batch never overwrites the segment's header");
         let started = Instant::now();
         let is_cached = total >= CACHED_BYTES && self.options.durability == Durability::Auto;
-        let (method, file) = match &mut self.cached_file {
-            _ if !is_cached => (self.method, &self.file),
-            Some(file) => (Method::Fdatasync, &*file),
-            none => (Method::Fdatasync, &*none.insert(Method::Fdatasync.open(&segment.path)?)),
+        if is_cached && self.cached_file.is_none() {
+            self.cached_file = reopen_cached(&self.file, &segment.path)?;
+        }
+        let (method, file) = match &self.cached_file {
+            Some(file) if is_cached => (Method::Fdatasync, file),
+            _ => (self.method, &self.file),
         };
         self.options.disk.write(file, self.at, bytes)?;
         let has = |kind: Kind| pieces.iter().any(|piece| piece.frame.kind == kind);
@@ -361,7 +372,24 @@ impl Writer {
     }
 
     /// Begins a segment. `unwritten` has all frames that have left the queue and are not written.
-    fn roll(&mut self, unwritten: &mut [Piece]) -> io::Result<()> {
+    pub fn roll(&mut self, unwritten: &mut [Piece]) -> io::Result<()> {
+        let (file, segment) = loop {
+            match self.begin_segment(unwritten) {
+                Err(error) if self.has_lost_files(&error) => self.wait_out(error)?,
+                begun => break begun?,
+            }
+        };
+        *self.shared.obstacle.lock() = None;
+        crate::crash_point!("log.segment.rolled");
+        self.current().is_current.store(false, Ordering::Relaxed);
+        (self.file, self.cached_file) = (file, None);
+        self.at = segment.written.load(Ordering::Acquire);
+        self.segments.push_back(Arc::new(segment));
+        self.tidy()
+    }
+
+    fn begin_segment(&mut self, unwritten: &mut [Piece]) -> io::Result<(File, Segment)> {
+        self.until_done(Self::restore_dir)?;
         let spare = self.wait_for_spare(unwritten)?;
         let header = Header {
             store_id: self.options.store_id,
@@ -370,22 +398,25 @@ impl Writer {
             first_batch: self.number,
             groups: self.states.clone(),
         };
-        let space = Header::space(header.groups.len()) as u64;
-        let (file, segment) = segment::begin(
+        segment::begin(
             &self.dir,
             &spare.path,
             self.options.segment_bytes,
             &header,
             self.method,
             &*self.options.disk,
-        )?;
-        crate::crash_point!("log.segment.rolled");
-        self.current().is_current.store(false, Ordering::Relaxed);
-        (self.file, self.cached_file) = (file, None);
-        self.at = space;
-        self.segments.push_back(Arc::new(segment));
-        self.tidy()
+        )
     }
+}
+
+/// Opens `file` for writes through the page cache; `None` if `path` does not lead to it.
+fn reopen_cached(file: &File, path: &Path) -> io::Result<Option<File>> {
+    let opened = match Method::Fdatasync.open(path) {
+        Err(_) if !open_files::is_at(file, path)? => return Ok(None),
+        opened => opened?,
+    };
+    let is_same = open_files::inode(&opened.metadata()?) == open_files::inode(&file.metadata()?);
+    Ok(is_same.then_some(opened))
 }
 
 impl Piece {
@@ -430,7 +461,12 @@ fn into_frames(op: Op, pieces: &mut Vec<Piece>, waiting: &mut VecDeque<(usize, C
             pieces.extend(entries.map(|(entry, serial)| Piece::entry(&group, entry, serial)));
             waiting.push_back((pieces.len(), Completion::Done(done)));
         }
-        Op::Broken(_) | Op::Seal(_) | Op::AdaptSpares | Op::ShedDamage | Op::Close => {}
+        Op::Broken(_)
+        | Op::Seal(_)
+        | Op::AdaptSpares
+        | Op::ShedDamage
+        | Op::PutFilesBack
+        | Op::Close => {}
     }
 }
 

@@ -43,7 +43,7 @@ pub const FILE: &str = "identity.json";
 pub const LOCK: &str = "LOCK";
 
 /// An empty file that is created before the first vote or entry is written.
-const LOG_BEGUN: &str = "log-begun";
+pub const LOG_BEGUN: &str = "log-begun";
 
 const FORMAT: u32 = 1;
 
@@ -64,7 +64,8 @@ pub struct NodeIdentity {
     pub node_id: NodeId,
     pub node_uuid: [u8; 16],
     pub start: Start,
-    _lock: Arc<File>,
+    /// The open [`LOCK`].
+    pub lock: Arc<File>,
 }
 
 impl NodeIdentity {
@@ -237,7 +238,7 @@ fn open_dir(
         node_id,
         node_uuid: *stored.node_uuid.as_bytes(),
         start,
-        _lock: Arc::new(lock),
+        lock: Arc::new(lock),
     })
 }
 
@@ -298,7 +299,8 @@ fn write(dir: &Path, identity: &Stored) -> io::Result<()> {
     durable::replace(&dir.join(FILE), &serde_json::to_vec_pretty(identity)?)
 }
 
-fn lock(dir: &Path) -> Result<File, IdentityError> {
+/// Locks the [`LOCK`] of `dir`, and creates it if necessary.
+pub(crate) fn lock(dir: &Path) -> Result<File, IdentityError> {
     let path = dir.join(LOCK);
     let file = OpenOptions::new()
         .create(true)

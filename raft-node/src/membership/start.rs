@@ -8,11 +8,7 @@
 //! A running node raises its number from time to time and keeps its nonce ([`renew`]). So a backup
 //! that was made while the node ran is recognised too when it is restored.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write},
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -114,9 +110,7 @@ fn write(dir: &Path, start: Start) -> io::Result<()> {
             if matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
                 && path.try_exists()? =>
         {
-            let mut file = OpenOptions::new().write(true).open(&path)?;
-            file.write_all(&text)?;
-            file.sync_all()
+            durable::overwrite(&path, &text)
         }
         written => written,
     }

@@ -20,6 +20,7 @@ use crate::{
     certificates::{self, Security},
     clock::SystemClock,
     config::Config,
+    connections::descriptors::{self, Shares},
     disk::{reserve, volume::Volume},
     join::startup::Settled,
     log_store::{Durability, LogStore, OpenError, Options as LogOptions},
@@ -35,7 +36,8 @@ use crate::{
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
     placement::PlacementSettings,
-    raft::{compaction::Rule, group::Group, settings::Timing},
+    raft::{compaction::Rule, group::Group, open_snapshot, settings::Timing},
+    repair::node_files::NodeFiles,
     runtime::{self, Consensus, Edge},
 };
 
@@ -65,6 +67,8 @@ pub(super) struct RunningNode {
     pub waits_for: WaitsFor,
     pub security: Security,
     pub monitor: Arc<Monitor>,
+    /// Puts lost files back.
+    pub file_watch: runtime::Task<()>,
     pub started: runtime::Instant,
 }
 
@@ -81,6 +85,12 @@ impl RunningNode {
         };
         compare::refuse_what_differed(&config.data_dir)?;
         let log_store = open_log(&config, &identity).await?;
+        let files =
+            runtime::in_place(|| NodeFiles::keep(&config.data_dir, &identity, config.groups));
+        let files = files.map_err(|e| storage("the data directory", e))?;
+        open_snapshot::allow_descriptors(
+            Shares::of(descriptors::raise(), budgeted_groups(&config)).snapshots,
+        );
         let security = match security {
             Some(security) => security,
             None => certificates::open(&config)?,
@@ -108,7 +118,7 @@ impl RunningNode {
             clock: Arc::new(SystemClock),
             archive: archive(&config, &identity, &edge),
             consensus,
-            edge,
+            edge: edge.clone(),
             log_of: Box::new({
                 let store = log_store.clone();
                 move |id| store.group(id.0)
@@ -134,6 +144,7 @@ impl RunningNode {
             let noted = runtime::blocking(move || past.note(&place.past_members)).await;
             noted.map_err(|e| storage("the list of past members", e))?;
         }
+        let file_watch = edge.spawn(context.repair.clone().watch_files(files, log_store.clone()));
         let monitor = watch(&config, &log_store, &context, &security, rebuilt_ms);
         Ok(Self {
             config,
@@ -152,6 +163,7 @@ impl RunningNode {
             waits_for: WaitsFor::default(),
             security,
             monitor,
+            file_watch,
             started,
         })
     }

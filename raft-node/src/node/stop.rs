@@ -16,6 +16,11 @@ const DRAIN: Duration = LAST_APPENDS;
 /// Timeout for handing over the leadership of all groups.
 const HAND_OVER: Duration = Duration::from_secs(2);
 
+/// Timeout for the repair of deleted files, whose content ends with this process.
+const PUT_FILES_BACK: Duration = Duration::from_secs(20);
+
+const CHECK_FILES_EVERY: Duration = Duration::from_millis(100);
+
 /// Timeout for clients' calls and streams to end.
 const CLOSE_CLIENTS: Duration = Duration::from_secs(3);
 
@@ -50,6 +55,14 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
             let all = groups.iter().map(Group::hand_over);
             runtime::join_all(all).await;
         })
+        .then("put files back", PUT_FILES_BACK, || async {
+            let repair = &parts.context.repair;
+            repair.check_files().await;
+            while repair.findings.has_lost_files() {
+                runtime::sleep(CHECK_FILES_EVERY).await;
+                repair.check_files().await;
+            }
+        })
         .then("close clients", CLOSE_CLIENTS, || async move {
             stop_clients.cancel();
             // No error to handle: a panic aborts the process.
@@ -72,6 +85,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
         })
         .run()
         .await;
+    parts.file_watch.abort();
     parts.log_store.close();
     stop_http.cancel();
     tracing::info!("stopped");

@@ -87,6 +87,8 @@ async fn feed_watchdog(running: Running) {
             let groups = context.replicas.local_groups();
             let cores = groups.iter().map(|group| runs(group, pause));
             if runtime::join_all(cores).await.contains(&false)
+// A restart would make the loss final.
+&& !context.repair.findings.has_lost_files()
                 && !lacks_space(config, context).await
             {
                 tracing::error!("consensus is stuck; systemd restarts this node if that persists");

@@ -23,9 +23,9 @@ use quorate_state_machine::store::StoreError;
 use super::snapshot_data::{DirLease, SnapshotDir, is_data_file};
 use crate::durable::{self, sync_dir};
 
-const CURRENT: &str = "CURRENT";
+pub(super) const CURRENT: &str = "CURRENT";
 const STATE_PREFIX: &str = "state-";
-const SNAPSHOTS: &str = "snapshots";
+pub(super) const SNAPSHOTS: &str = "snapshots";
 
 fn damaged(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
@@ -110,6 +110,12 @@ fn earlier_data(dir: &Path, first: &Path) -> io::Result<Option<PathBuf>> {
 pub fn switch_to(dir: &Path, state: &Path) -> io::Result<()> {
     let name = state.file_name().and_then(|n| n.to_str()).expect("generations have plain names");
     durable::replace(&dir.join(CURRENT), format!("{name}\n").as_bytes())
+}
+
+/// Whether a start would use the generation `state`.
+pub(super) fn is_current(dir: &Path, state: &Path) -> io::Result<bool> {
+    let name = durable::read(&dir.join(CURRENT))?.unwrap_or_default();
+    Ok(dir.join(String::from_utf8_lossy(&name).trim_end()) == state)
 }
 
 /// A planted fault: [`switch_to`] without its syncs.
@@ -216,7 +222,7 @@ pub fn new_snapshot_dir(dir: &Path) -> io::Result<PathBuf> {
     Ok(all.join((last + 1).to_string()))
 }
 
-fn meta_path(snapshot: &Path) -> PathBuf {
+pub(super) fn meta_path(snapshot: &Path) -> PathBuf {
     snapshot.with_extension("meta")
 }
 

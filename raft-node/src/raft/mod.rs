@@ -2,7 +2,8 @@
 //!
 //! - `types` and `settings` configure openraft; `log_storage` and `state_machine` give it our log
 //!   and state.
-//! - `generations` and `snapshot_data` are the directories of states and snapshots.
+//! - `generations` and `snapshot_data` are the directories of states and snapshots; `open_snapshot`
+//!   protects a snapshot from deletion.
 //! - `group` is one Raft group for the rest of the crate, and `members` changes its members.
 //! - `compaction` and `catching_up` decide when to take snapshots and to purge the log.
 //! - `space` and `early_purge` free disk space; `stall` answers callers while the disk hangs.
@@ -20,6 +21,7 @@ pub mod inspection;
 pub mod log_matches_state;
 pub mod log_storage;
 pub mod members;
+pub mod open_snapshot;
 pub mod replay;
 mod seals;
 pub mod settings;

@@ -8,6 +8,7 @@
 mod damage;
 mod interface;
 mod logged;
+mod lost_files;
 mod payloads;
 mod placement;
 mod reads;
@@ -46,6 +47,7 @@ pub(super) use self::{interface::apply_item, split::adopt};
 use super::{
     generations,
     log_storage::log_id,
+    open_snapshot::OpenSnapshot,
     snapshot_data::DirLease,
     stall::Stall,
     types::alias::{RaftLogId, StoredMembership},
@@ -67,6 +69,8 @@ pub struct GroupState {
     applied: watch::Sender<LogPoint>,
     /// The newest complete snapshot on disk.
     snapshot: Mutex<Option<Snapshot>>,
+    /// Its files. Unlike `snapshot`, this is locked during disk operations.
+    open_snapshot: Mutex<Option<OpenSnapshot>>,
     /// Held while a snapshot is built or installed, because openraft may do both at the same time.
     /// They would use the same directory, and a build that ends last would replace a newer
     /// snapshot.
@@ -153,6 +157,7 @@ impl GroupState {
             options,
             store: RwLock::new(Arc::new(OpenState::new(store, state_dir))),
             applied: watch::Sender::new(applied),
+            open_snapshot: Mutex::new(snapshot.as_ref().map(Snapshot::open).transpose()?),
             snapshot: Mutex::new(snapshot),
             one_at_a_time: Mutex::new(()),
             level: AtomicU32::new(level.0),

@@ -52,6 +52,40 @@ fn received(dir: &Path, upto: u64) -> (SnapshotMeta, SnapshotDir) {
     (built.meta, SnapshotDir::open(&here).unwrap())
 }
 
+#[test]
+fn a_state_that_has_lost_any_file_says_so_and_keeps_its_snapshot() {
+    let delete = |path: &Path| std::fs::remove_file(path).unwrap();
+    let replace = |path: &Path| {
+        std::fs::write(path.with_file_name("other"), "other").unwrap();
+        std::fs::rename(path.with_file_name("other"), path).unwrap();
+    };
+    for kind in [".sst", ".blob", "MANIFEST", "OPTIONS", "CURRENT"] {
+        for lose in [delete, replace] {
+            let dir = TempDir::new().unwrap();
+            let state = open(dir.path());
+            state.damage.has_repairer.store(true, Ordering::Release);
+            // The padding makes it a blob.
+            let members = serde_json::to_string(&StoredMembership::default()).unwrap();
+            let membership = Some(format!("{members:4096}").into());
+            state.store().apply(&[ApplyItem { membership, ..ApplyItem::default() }]).unwrap();
+            apply(&state, 10);
+            state.build_snapshot(false).unwrap();
+            assert_eq!(state.lost_file().unwrap(), None);
+
+            let files = std::fs::read_dir(state.store().path()).unwrap();
+            let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+            let name = names.filter(|name| name.contains(kind)).max().expect(kind);
+            let path = state.store().path().join(name);
+            lose(&path);
+            assert!(state.lost_file().unwrap().is_some(), "{}", path.display());
+            apply(&state, 20);
+            let postponed = state.build_snapshot(false).map(drop).unwrap_err();
+            assert_eq!(postponed.kind(), io::ErrorKind::WouldBlock, "{kind}: {postponed}");
+            assert_eq!(state.snapshot_index(), 10);
+        }
+    }
+}
+
 /// openraft builds snapshots in a separate task, and may install the leader's at the same time.
 #[test]
 fn a_snapshot_can_be_built_during_an_install() {

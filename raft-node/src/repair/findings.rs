@@ -29,15 +29,28 @@ pub enum Subject {
     /// A snapshot that this other node has sent.
     Snapshot(GroupId, NodeId),
     RaftLog,
+    /// Files that were deleted or replaced: of a replica, of the Raft log, or any others.
+    GroupFiles(GroupId),
+    LogFiles,
+    NodeFiles,
+    /// Whatever keeps the scrub from completing its pass.
+    Unscrubbed,
 }
 
 impl Subject {
     #[must_use]
     pub fn group(&self) -> Option<GroupId> {
         match self {
-            Self::Batches(group, _) | Self::State(group) | Self::Snapshot(group, _) => Some(*group),
-            Self::RaftLog => None,
+            Self::Batches(group, _)
+            | Self::State(group)
+            | Self::Snapshot(group, _)
+            | Self::GroupFiles(group) => Some(*group),
+            Self::RaftLog | Self::LogFiles | Self::NodeFiles | Self::Unscrubbed => None,
         }
+    }
+
+    fn is_lost_file(&self) -> bool {
+        matches!(self, Self::GroupFiles(_) | Self::LogFiles | Self::NodeFiles)
     }
 
     /// The node with the damage, unless it is this one.
@@ -56,6 +69,10 @@ impl fmt::Display for Subject {
             Self::State(group) => write!(f, "the state of group {group}"),
             Self::Snapshot(group, node) => write!(f, "node {node}'s snapshot of group {group}"),
             Self::RaftLog => f.write_str("the Raft log"),
+            Self::GroupFiles(group) => write!(f, "the files of group {group}"),
+            Self::LogFiles => f.write_str("the files of the Raft log"),
+            Self::NodeFiles => f.write_str("the files of the data directory"),
+            Self::Unscrubbed => f.write_str("the data that the scrub can't read"),
         }
     }
 }
@@ -146,11 +163,29 @@ impl Findings {
         self.history.lock().open.iter().map(|finding| finding.subject.clone()).collect()
     }
 
+    /// Whether a start would miss a file, as of the last check.
+    #[must_use]
+    pub fn has_lost_files(&self) -> bool {
+        self.history.lock().open.iter().any(|open| open.subject.is_lost_file())
+    }
+
+    /// Damage with which this node might not start again, and what its repair waits for.
+    #[must_use]
+    pub fn obstacle_to_restart(&self) -> Option<String> {
+        let history = self.history.lock();
+        let is_harmless =
+            |subject: &Subject| matches!(subject, Subject::Batches(..) | Subject::Snapshot(..));
+        let open = history.open.iter().find(|open| !is_harmless(&open.subject))?;
+        Some(format!("there is damage in {}: {}", open.subject, open.outcome))
+    }
+
     /// What the repair of this node's state of a group waits for, if it is known to be damaged.
     pub(super) fn obstacle(&self, group: GroupId) -> Option<String> {
         let history = self.history.lock();
         let mut own = history.open.iter().filter(|open| open.subject.other_node().is_none());
-        own.rfind(|open| open.subject.group() == Some(group)).map(|open| open.outcome.clone())
+        let concerns =
+            |subject: &Subject| subject.group().map_or(subject.is_lost_file(), |of| of == group);
+        own.rfind(|open| concerns(&open.subject)).map(|open| open.outcome.clone())
     }
 
     pub(super) fn checked(&self, bytes: u64) {
@@ -204,7 +239,7 @@ impl Findings {
                 format!("Node {me} found damage in {subject}: {outcome}."),
             ),
             None => (
-                (AlarmKind::DataDamaged, subject.other_node(), subject.group()),
+                (AlarmKind::DataDamaged, subject.other_node().or(Some(me)), subject.group()),
                 format!(
                     "Node {me} found damage in {subject}, which is not repaired yet: {outcome}."
                 ),

@@ -1,6 +1,7 @@
 //! Finds damaged data on this node, and repairs it from other copies (docs/adr/0028).
 //!
 //! - `scrub`: reads everything back in the background.
+//! - `lost_files`: checks that a restart would find all files; `node_files`: those outside the log and the groups.
 //! - `preload`: loads tables' rows into the page cache, from which the scrub evicts them.
 //! - `findings`: what was found and repaired, for alarms, metrics and the status.
 //! - `repairer`: a replica's task, which takes reports of damage and replaces batches.
@@ -15,6 +16,8 @@
 //! Nothing is dropped before its replacement is complete, verified and durable.
 
 pub mod findings;
+mod lost_files;
+pub mod node_files;
 mod patching;
 pub mod preload;
 mod reads;
@@ -123,6 +126,8 @@ pub struct Repair {
     /// Bounds the reads that fetch batches from elsewhere.
     read_slots: Semaphore,
     checks: remaining::Checks,
+    /// Not set while the node starts, and in a simulation.
+    files: OnceLock<Arc<lost_files::Watched>>,
     edge: Edge,
 }
 
@@ -145,6 +150,7 @@ impl Repair {
             replicas: OnceLock::new(),
             read_slots: Semaphore::new(reads::SLOTS),
             checks: remaining::Checks::default(),
+            files: OnceLock::new(),
             edge,
         }
     }

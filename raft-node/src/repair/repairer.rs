@@ -92,6 +92,11 @@ impl<L: RaftLog> Repairer<L> {
         if self.store.as_ptr() != Arc::as_ptr(&self.state.store()) {
             self.state_was_replaced("the state was replaced by a verified snapshot", Vec::new());
         }
+        if let Some(path) = self.state.store().lost_file() {
+            let why = "it was deleted or replaced".to_owned();
+            let error = ViewError::Corrupt { what: path.display().to_string(), why };
+            self.add(Damage { records: None, error });
+        }
         let met = self.state.store().take_damage().map(|(key, error)| report_of(&key, error));
         for report in self.state.damage.take_reports().into_iter().chain(met) {
             match self.locate(report).await {
@@ -168,7 +173,8 @@ impl<L: RaftLog> Repairer<L> {
         let mut why = error.summary();
         if let RepairError::NoCopy(lost) = error {
             self.lost = Some(lost.clone());
-            if self.backoff.peek() >= ADVISE_AT {
+            // The records of a deleted file may still come back from the snapshot.
+            if self.backoff.peek() >= ADVISE_AT && self.state.store().lost_file().is_none() {
                 why = format!("{why}. {}", advice_on_loss(lost));
             }
         }

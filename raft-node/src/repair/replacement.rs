@@ -6,6 +6,8 @@
 //!    has, the damaged batch is carried over, so that it stops nothing but its own reads.
 //! 3. The result is read back from the disk.
 //! 4. The replica's own Raft log supplies the entries that it has applied since that view.
+//!
+//! A state that has lost a file takes the replica's own snapshot in place of steps 1 and 2.
 
 use std::{
     path::Path,
@@ -228,6 +230,12 @@ pub(super) async fn replace(
     log: &impl RaftLog,
 ) -> Result<Replaced, RepairError> {
     let old = state.store();
+    if runtime::in_place(|| old.check_files())?.is_some() {
+        match replace_from_snapshot(repair, state, &old, log).await {
+            Ok(replaced) => return Ok(replaced),
+            Err(error) => tracing::warn!(%error, "the snapshot can't replace the state"),
+        }
+    }
     let space = old.approximate_disk_bytes() + headroom(repair, &old);
     if volume::free_bytes(state.dir())? < space {
         return Err(RepairError::NoSpace(space));
@@ -262,6 +270,34 @@ pub(super) async fn replace(
     Ok(Replaced { sources: sources.take_used(), carried })
 }
 
+/// This needs no other node, and little disk space, because the new state shares the snapshot's files.
+async fn replace_from_snapshot(
+    repair: &Repair,
+    state: &GroupState,
+    old: &Arc<OpenState>,
+    log: &impl RaftLog,
+) -> Result<Replaced, RepairError> {
+    repair.check_files().await;
+    // A new store would create missing parents, perhaps in place of a volume that is gone.
+    state.dir().metadata()?;
+    let dir = generations::scratch(state.dir());
+    let snapshot = runtime::in_place(|| state.complete_snapshot())?;
+    let options = repair.store.clone();
+    let new = runtime::blocking(move || {
+        let mut carried = Vec::new();
+        if let Some(snapshot) = snapshot {
+            generations::duplicate(snapshot.path(), dir.path())?;
+            carried = inspection::verify_except(dir.path(), Damage::is_confined_to_batches)?;
+        }
+        let store = Store::open(dir.path(), &options)?;
+        Ok::<_, RepairError>(NewState { store, dir, carried })
+    });
+    let new = new.await?;
+    let carried = new.carried.clone();
+    switch(state, old, new, log, &repair.store).await?;
+    Ok(Replaced { sources: "this node's snapshot and Raft log".to_owned(), carried })
+}
+
 /// Keeps a state in service that can't be replaced yet. RocksDB refuses all writes once a compaction
 /// has met damage, so the same files are opened again without compactions. Returns whether they were.
 pub(super) async fn keep_writable(
@@ -270,6 +306,9 @@ pub(super) async fn keep_writable(
     log: &impl RaftLog,
 ) -> Result<bool, RepairError> {
     let old = state.store();
+    if old.lost_file().is_some() {
+        return Ok(false);
+    }
     match runtime::in_place(|| old.flush()) {
         Err(StoreError::Damaged { .. }) => {}
         flushed => return Ok(flushed.map(|_| false)?),

@@ -13,6 +13,7 @@ use std::{
 use quorate_state_machine::{
     read::{CheckPosition, Damage},
     types::GroupId,
+    view::ViewError,
 };
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +51,9 @@ const KEEP_CHECKPOINT: Duration = Duration::from_secs(30);
 
 /// The pause after a failure that is not damage.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// After this many failures in a row, the data counts as damaged: nothing proves the opposite.
+const MAX_FAILURES: u32 = 3;
 
 /// What a step counts for at least, so that many small logs are also read at a bounded rate.
 const LEAST_STEP_BYTES: u64 = 4096;
@@ -103,12 +107,24 @@ impl Scrub {
         let saved = saved.unwrap_or_default();
         let started = runtime::now();
         let mut scrubbing = Scrubbing { scrub: self, progress, saved, saved_at: started, started };
+        let mut failures = 0;
         loop {
-            if let Err(error) = scrubbing.advance().await {
-                tracing::warn!(%error, "the scrub is interrupted, and will continue");
-                scrubbing.save();
-                runtime::sleep(RETRY_AFTER).await;
+            let advanced = scrubbing.advance().await;
+            let findings = &scrubbing.scrub.repair.findings;
+            let Err(error) = advanced else {
+                failures = 0;
+                findings.repaired(&Subject::Unscrubbed, "the scrub continues");
+                continue;
+            };
+            tracing::warn!(%error, "the scrub is interrupted, and will continue");
+            // A full disk has its own alarm.
+            failures += u32::from(!matches!(error, RepairError::View(ViewError::DiskFull(_))));
+            if failures >= MAX_FAILURES {
+                findings.found(&Subject::Unscrubbed, &error);
+                findings.blocked(&Subject::Unscrubbed, error.summary());
             }
+            scrubbing.save();
+            runtime::sleep(RETRY_AFTER).await;
         }
     }
 
@@ -123,6 +139,11 @@ impl Scrub {
             Subject::State(group) => (group, Report::Anywhere),
             // The start has read the Raft log, and the next snapshot will be verified.
             Subject::Snapshot(..) | Subject::RaftLog => return,
+            // These are found again if they last.
+            Subject::GroupFiles(_)
+            | Subject::LogFiles
+            | Subject::NodeFiles
+            | Subject::Unscrubbed => return,
         };
         if let Some(replica) = self.replicas.running_one(group) {
             replica.group().state().damage.report(report);
@@ -166,13 +187,24 @@ impl Scrubbing {
                 let checked = runtime::in_place(|| self.scrub.log.check(&mut position))?;
                 self.progress.place = Place::RaftLog(position);
                 if checked.is_none() {
-                    self.progress.place = Place::BetweenPasses;
-                    self.scrub.repair.findings.pass_completed();
+                    self.complete_pass().await;
                 }
                 self.pace(checked.unwrap_or(0)).await;
             }
         }
         Ok(())
+    }
+
+    /// Ends the pass, unless a restart would miss files that it has read.
+    async fn complete_pass(&mut self) {
+        let repair = &self.scrub.repair;
+        repair.check_files().await;
+        if repair.findings.has_lost_files() {
+            runtime::next_beat(IDLE_CHECK).await;
+        } else {
+            self.progress.place = Place::BetweenPasses;
+            repair.findings.pass_completed();
+        }
     }
 
     /// Checks a part of a state, in one checkpoint.

@@ -1,5 +1,6 @@
 //! Damaged data is found and repaired without an operator, and never spreads to another replica.
 
+mod deleted;
 mod dropping;
 mod lost;
 mod readers;

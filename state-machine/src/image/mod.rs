@@ -262,6 +262,20 @@ impl Store {
         None
     }
 
+    /// Always `None`: the state is in memory, and each flush writes all of it.
+    ///
+    /// # Errors
+    /// None here.
+    pub fn check_files(&self) -> Result<Option<&Path>, StoreError> {
+        Ok(self.lost_file())
+    }
+
+    /// See [`Self::check_files`].
+    #[must_use]
+    pub fn lost_file(&self) -> Option<&Path> {
+        None
+    }
+
     /// All current rows.
     #[must_use]
     pub fn rows(&self) -> Arc<Memory> {

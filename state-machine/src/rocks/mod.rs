@@ -7,6 +7,7 @@
 
 mod deferred;
 mod error;
+mod files;
 mod fronts;
 mod hot_rows;
 mod open;
@@ -24,7 +25,7 @@ mod view;
 use std::{
     any::Any,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 
 use bytes::Bytes;
@@ -33,6 +34,7 @@ use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint
 
 use self::{
     deferred::Deferred,
+    files::KnownFiles,
     fronts::Fronts,
     hot_rows::HotRows,
     reclaim::Ranges,
@@ -91,6 +93,8 @@ pub struct Store {
     compresses: bool,
     compacts: bool,
     met_damage: MetDamage,
+    known_files: Mutex<KnownFiles>,
+    lost_file: OnceLock<PathBuf>,
     /// The size at which a memtable is flushed, in bytes.
     memtable_limit: Mutex<usize>,
     /// Dropped after the database is closed.
@@ -121,6 +125,8 @@ impl Store {
     pub fn open(dir: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
         let store = Self::with(dir, open::writable(dir, options)?, options)?;
         store.open_segments()?;
+        // Later checks compare the files with these.
+        store.check_files()?;
         store.deferred.lock().fit_to(options.shared_memtable_bytes());
         Ok(store)
     }
@@ -154,6 +160,8 @@ impl Store {
             compresses: options.compression != Compression::None,
             compacts: options.compacts,
             met_damage: MetDamage::default(),
+            known_files: Mutex::default(),
+            lost_file: OnceLock::new(),
             memtable_limit: Mutex::new(options.shared_memtable_bytes()),
             guard: None,
         })

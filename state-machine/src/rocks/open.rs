@@ -15,7 +15,7 @@ use super::{
 use crate::{keys, planted, store::FORMAT, values::LogMeta};
 
 /// RocksDB's root file. Without it, RocksDB takes a directory for an empty database.
-const ROOT: &str = "CURRENT";
+pub(super) const ROOT: &str = "CURRENT";
 
 /// Opens the database in `dir` for writing, and creates it if the directory is missing or empty.
 pub(super) fn writable(dir: &Path, options: &StoreOptions) -> Result<DB, StoreError> {

@@ -5,8 +5,7 @@ use std::{cell::RefCell, ops::ControlFlow, sync::Arc};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::{
-    DB, DBAccess, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions, ReadTier,
-    SnapshotWithThreadMode,
+    DB, DBAccess, DBRawIteratorWithThreadMode, ReadOptions, ReadTier, SnapshotWithThreadMode,
 };
 use self_cell::self_cell;
 
@@ -25,10 +24,12 @@ use crate::{
 };
 
 fn storage(error: rocksdb::Error) -> ViewError {
-    match error.kind() {
-        ErrorKind::Corruption => ViewError::corrupt("a stored file", error.into_string()),
-        _ if reports_full_disk(error.as_ref()) => ViewError::DiskFull(error.into_string()),
-        _ => ViewError::Storage(error.into_string()),
+    if super::error::is_damage(&error) {
+        ViewError::corrupt("a stored file", error.into_string())
+    } else if reports_full_disk(error.as_ref()) {
+        ViewError::DiskFull(error.into_string())
+    } else {
+        ViewError::Storage(error.into_string())
     }
 }
 

@@ -50,6 +50,7 @@ impl fmt::Display for Member {
 pub enum Obstacle {
     StillMember(Member),
     Down(Member),
+    Damaged(Member),
     DiskFull(Member),
     DiskStalled(Member),
     Behind(Member, Vec<u32>),
@@ -65,6 +66,7 @@ impl Obstacle {
         match self {
             Self::StillMember(_) => "still_member",
             Self::Down(_) => "node_down",
+            Self::Damaged(_) => "data_damaged",
             Self::DiskFull(_) => "disk_full",
             Self::DiskStalled(_) => "disk_stalled",
             Self::Behind(..) => "replica_behind",
@@ -83,6 +85,9 @@ impl Obstacle {
             }
             Self::Down(node) => {
                 format!("Bring it back, or if it is lost: quorate member remove {}", node.id)
+            }
+            Self::Damaged(_) => {
+                "Keep it running, and see what its repair waits for: quorate status".to_owned()
             }
             Self::DiskFull(_) => "Free disk space, or grow the disk.".to_owned(),
             Self::DiskStalled(_) => "Repair the disk, or replace the node.".to_owned(),
@@ -104,6 +109,9 @@ impl fmt::Display for Obstacle {
                 write!(f, "{node} would be stopped permanently, but is still a member")
             }
             Self::Down(node) => write!(f, "{node} does not answer"),
+            Self::Damaged(node) => {
+                write!(f, "{node} has damaged or missing data, and might not start again")
+            }
             Self::DiskFull(node) => write!(f, "the disk of {node} is full"),
             Self::DiskStalled(node) => write!(f, "the disk of {node} is stalled"),
             Self::Behind(node, groups) => {
@@ -161,6 +169,8 @@ pub fn find(page: &Overview, plan: Plan<'_>) -> Vec<Obstacle> {
     for node in &page.nodes {
         if !plan.keep.is_empty() && !plan.keep.iter().any(|name| is_named(node, name)) {
             obstacles.push(Obstacle::StillMember(Member::of(node)));
+        } else if has_alarm(page, node, "data_damaged") {
+            obstacles.push(Obstacle::Damaged(Member::of(node)));
         } else if first != Some(node.id) {
             obstacles.extend(of_node(page, node, &groups));
         }
@@ -198,14 +208,16 @@ pub fn find(page: &Overview, plan: Plan<'_>) -> Vec<Obstacle> {
     obstacles
 }
 
+fn has_alarm(page: &Overview, node: &Node, name: &str) -> bool {
+    page.alarms.iter().any(|alarm| alarm.name == name && alarm.node == Some(node.id))
+}
+
 /// Why the others can't rely on this node while they restart.
 fn of_node(
     page: &Overview,
     node: &Node,
     groups: &BTreeMap<u32, BTreeSet<u64>>,
 ) -> Option<Obstacle> {
-    let has_alarm =
-        |name| page.alarms.iter().any(|alarm| alarm.name == name && alarm.node == Some(node.id));
     let is_behind = |group: &u32| {
         let replica = node.groups.iter().find(|replica| replica.group == *group);
         replica.is_none_or(|replica| {
@@ -217,9 +229,9 @@ fn of_node(
     let member = Member::of(node);
     if !node.answers {
         Some(Obstacle::Down(member))
-    } else if has_alarm("disk_stalled") {
+    } else if has_alarm(page, node, "disk_stalled") {
         Some(Obstacle::DiskStalled(member))
-    } else if has_alarm("disk_full") {
+    } else if has_alarm(page, node, "disk_full") {
         Some(Obstacle::DiskFull(member))
     } else if !behind.is_empty() {
         Some(Obstacle::Behind(member, behind))
@@ -298,7 +310,7 @@ mod tests {
             let found = after(healthy(3), |page| page.nodes[1].groups[0].age_ms = age_ms);
             assert_eq!(found, ["replica_behind"]);
         }
-        for name in ["disk_full", "disk_stalled"] {
+        for name in ["data_damaged", "disk_full", "disk_stalled"] {
             let alarm = Alarm { name: name.to_owned(), node: Some(2) };
             assert_eq!(after(healthy(3), |page| page.alarms.push(alarm)), [name]);
         }

@@ -70,6 +70,32 @@ struct ReadBack {
 }
 
 impl Report {
+    /// Adds the damage that the nodes know of. Reading records back shows neither a damaged Raft log, nor
+    /// a deleted file that is still open.
+    fn add_known_damage(&mut self, answers: &[NodeAnswer]) {
+        for status in answers.iter().filter_map(|answer| answer.status.as_ref().ok()) {
+            let node = status.node_id;
+            let reports = status.scrub.iter().flat_map(|scrub| &scrub.damage);
+            for damage in reports.filter(|damage| damage.repaired_ms.is_none()) {
+                let mut is_relevant = false;
+                for group in &mut self.groups {
+                    if damage.group.is_none_or(|of| of == group.group)
+                        && group.nodes.contains(&node)
+                    {
+                        group.identical = false;
+                        is_relevant = true;
+                    }
+                }
+                if is_relevant {
+                    self.differences.push(format!(
+                        "node {node} has found damage in {}: {}",
+                        damage.what, damage.outcome
+                    ));
+                }
+            }
+        }
+    }
+
     fn add(&mut self, part: Self) {
         self.groups.extend(part.groups);
         self.differences.extend(part.differences);
@@ -118,6 +144,9 @@ pub async fn run(args: &VerifyArgs, global: &Global, output: Output) -> Result<E
                 groups.push(next);
             }
         }
+    }
+    if args.deep {
+        report.add_known_damage(&nodes::ask_all(&client).await);
     }
     let mut missing: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
     for group in &report.groups {

@@ -190,6 +190,7 @@ impl GroupState {
         if !Arc::ptr_eq(old, &self.store()) {
             return Ok(());
         }
+        self.make_directories_for_state()?;
         let next = generations::adopt_state(&self.dir, new)?;
         let store = Store::open(&next, options).map_err(io::Error::other)?;
         // The damage may have kept the old state from making its child.

@@ -18,6 +18,7 @@ use crate::{
     disk::remove,
     raft::{
         generations,
+        open_snapshot::OpenSnapshot,
         snapshot_data::SnapshotDir,
         types::alias::{RaftLogId, SnapshotMeta},
     },
@@ -44,6 +45,10 @@ fn meta_of(store: &Store) -> io::Result<SnapshotMeta> {
 }
 
 impl Snapshot {
+    pub(super) fn open(&self) -> io::Result<OpenSnapshot> {
+        OpenSnapshot::open(self.dir.clone(), serde_json::to_vec(&self.meta)?)
+    }
+
     /// The snapshot in a replica's directory. The file with its metadata has no checksum, so it
     /// counts only if the snapshot itself can't be read.
     pub(super) fn newest(dir: &Path) -> io::Result<Option<Self>> {
@@ -59,7 +64,8 @@ impl Snapshot {
 }
 
 impl GroupState {
-    fn replace_snapshot(&self, new: Snapshot) {
+    fn replace_snapshot(&self, new: Snapshot, open: OpenSnapshot) {
+        *self.open_snapshot.lock() = Some(open);
         let (path, index) = (new.dir.path().to_owned(), new.meta.last_log_id);
         // Consensus needs this lock for the snapshot's index, so it is not held during disk
         // operations.
@@ -93,9 +99,19 @@ impl GroupState {
         if !forced && self.damage.postpones_snapshots() {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let target = generations::new_snapshot_dir(&self.dir)?;
-        // Its hard links would keep files that the state deletes.
-        self.build_in(&target, forced).inspect_err(|_| remove::at_once(&target))
+        let built = self.make_directories().and_then(|()| {
+            let target = generations::new_snapshot_dir(&self.dir)?;
+            // Its hard links would keep files that the state deletes.
+            self.build_in(&target, forced).inspect_err(|_| remove::at_once(&target))
+        });
+        match built {
+            // An error would end the node, and with it the files that only it still has open.
+            Err(error) if !forced && self.is_due_to_lost_file(&error) => {
+                tracing::warn!(group = self.group.0, %error, "the snapshot waits for lost files");
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+            built => built,
+        }
     }
 
     fn build_in(&self, target: &Path, forced: bool) -> io::Result<Snapshot> {
@@ -111,7 +127,16 @@ impl GroupState {
         }
         let meta = meta_of(&frozen)?;
         drop(frozen);
-        let dir = generations::seal_snapshot(target, &serde_json::to_vec(&meta)?)?;
+        let meta_file = serde_json::to_vec(&meta)?;
+        let open = OpenSnapshot::open(SnapshotDir::open(target)?, meta_file.clone())?;
+        // Such a state is rebuilt from the previous snapshot, which has to stay.
+        if let Some(lost) = store.check_files().map_err(io::Error::other)? {
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("{} is lost", lost.display()),
+            ));
+        }
+        let dir = generations::seal_snapshot(target, &meta_file)?;
         crate::crash_point!("snapshot.build.sealed");
         let snapshot = Snapshot { meta, dir };
         self.metrics.snapshot_built(self.group, snapshot.dir.bytes(), started.elapsed());
@@ -122,7 +147,7 @@ impl GroupState {
             elapsed_ms = started.elapsed().as_millis() as u64,
             "snapshot built"
         );
-        self.replace_snapshot(snapshot.clone());
+        self.replace_snapshot(snapshot.clone(), open);
         Ok(snapshot)
     }
 
@@ -130,12 +155,14 @@ impl GroupState {
     pub(super) fn install(&self, meta: &SnapshotMeta, received: &SnapshotDir) -> io::Result<()> {
         let started = Instant::now();
         let _alone = self.one_at_a_time.lock();
+        self.make_directories_for_state()?;
         if self.damage.is_ahead.load(Ordering::Acquire)
             && self.store().applied().map(to_log_id) > meta.last_log_id
         {
             // A repair has brought a later state, and readers must not see it go back.
             let dir = generations::adopt_snapshot(&self.dir, received, &serde_json::to_vec(meta)?)?;
-            self.replace_snapshot(Snapshot { meta: meta.clone(), dir });
+            let snapshot = Snapshot { meta: meta.clone(), dir };
+            self.replace_snapshot(snapshot.clone(), snapshot.open()?);
             return Ok(());
         }
         self.damage.is_ahead.store(false, Ordering::Release);
@@ -159,7 +186,8 @@ impl GroupState {
         generations::switch_to(&self.dir, &next)?;
         crate::crash_point!("snapshot.install.switched");
         let applied = store.applied().unwrap_or_default();
-        self.replace_snapshot(Snapshot { meta: meta.clone(), dir });
+        let snapshot = Snapshot { meta: meta.clone(), dir };
+        self.replace_snapshot(snapshot.clone(), snapshot.open()?);
         self.publish(store, next)?;
         self.metrics.snapshot_installed(self.group, received.bytes(), started.elapsed());
         tracing::info!(

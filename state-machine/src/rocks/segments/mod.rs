@@ -125,6 +125,10 @@ impl Segments {
         Self { linked, files: Arc::new(files), retired, usage, trimmed: false }
     }
 
+    pub(super) fn names(&self) -> Vec<u64> {
+        self.linked.keys().copied().collect()
+    }
+
     pub(super) fn live_bytes(&self) -> u64 {
         self.linked.values().map(|file| file.live).sum()
     }
