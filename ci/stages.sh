@@ -65,6 +65,9 @@ in_memory() {
   fi
 }
 
+# Without it, the tests that shift clocks report their skips.
+need_faketime() { apt_install faketime:faketime || warn "tests of clocks need faketime"; }
+
 # A crate with tests/main.rs has one test program, so a file that it doesn't name would never run.
 all_tests_are_modules() {
   local main file
@@ -137,6 +140,7 @@ stage_build() {
 stage_rust() {
   apt_install ip:iproute2 nft:nftables iptables:iptables ||
     warn "tests of network faults need iproute2, nftables and iptables"
+  need_faketime
   if ((${#cargo_arguments[@]})); then
     run_filtered "${cargo_arguments[@]}"
     return
@@ -205,8 +209,7 @@ stage_rustdoc() {
 }
 
 stage_long_rust() {
-  # Without it, the test that shifts the clock reports its skip.
-  apt_install faketime:faketime || true
+  need_faketime
   build_tests
   local code=0
   run_tests --tests -- "${LONG_TESTS[@]}" || code=$?

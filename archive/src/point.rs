@@ -61,6 +61,7 @@ impl Log {
             fingerprint: self.fingerprint,
             ties: Vec::new(),
             lease_clock_ms: 0,
+            skips: Default::default(),
         }
     }
 }

@@ -182,6 +182,22 @@ impl Admin {
         Ok(call!(self.raise_level(wire::RaiseLevelRequest { group }))?.level)
     }
 
+    /// Lets the clock of `group` jump by more than 35 days, to the time on which the nodes agree. That
+    /// must be within a minute of `time_ms`. Without `time_ms`, it only reports both clocks.
+    ///
+    /// # Errors
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead the group
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable) if the nodes agree on no time
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if they agree on another
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run version 0.10.0
+    pub async fn accept_time(
+        &self,
+        group: u32,
+        time_ms: Option<u64>,
+    ) -> Result<wire::AcceptTimeResponse> {
+        call!(self.accept_time(wire::AcceptTimeRequest { group, time_ms }))
+    }
+
     /// Reports where the replicas are, and each move. Without placement, the answer has no map.
     ///
     /// # Errors

@@ -123,6 +123,16 @@ groups:
             `quorate status` names the zone and the groups. Add nodes until three zones are equally large. See
             docs/members.md#zones.
 
+      - alert: QuorateClockWrong
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="clock_wrong"}[2m])) == 1
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: The clock of a node or of a group is wrong
+          description: >-
+            `quorate status` names the clock, and says whether records get wrong dates. See
+            docs/reference/clocks.md#when-clocks-are-wrong.
+
       # The leader knows how far each replica's log matches its own, and which replicas vote.
       - alert: QuorateNoSpareNode
         expr: |

@@ -7,6 +7,9 @@ use crate::admin::v1::{Alarm, StatusResponse};
 /// Name of the alarm that a member does not answer.
 pub const NODE_DOWN: &str = "node_down";
 
+/// Name of the alarm that the clock of a node or of a group is wrong.
+pub const CLOCK_WRONG: &str = "clock_wrong";
+
 /// Whether a node has concluded this alarm from the silence of other nodes.
 fn is_inferred(alarm: &Alarm, by: &StatusResponse) -> bool {
     let is_elsewhere = |group| by.groups.iter().all(|own| own.group != group);

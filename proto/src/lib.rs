@@ -20,6 +20,7 @@ pub mod route;
 pub mod services;
 pub mod sites;
 mod tables;
+pub mod time;
 pub mod topics;
 mod unary;
 pub mod zones;

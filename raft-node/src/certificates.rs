@@ -8,7 +8,6 @@ use std::{
 };
 
 use quorate_tls::{
-    UnixTime,
     identity::Identity,
     material::{Files, Material, NEEDS_BOTH_USAGES, date},
     renewal::{Found, Job, Renewal},
@@ -60,7 +59,7 @@ impl Security {
     pub(crate) fn certificate_left(&self) -> Option<Duration> {
         let material = self.clients.tls.as_ref().map(|tls| tls.material.current())?;
         let own = material.own.as_ref()?;
-        Some(own.valid_for(UnixTime::now()).unwrap_or_default())
+        Some(own.valid_for(quorate_tls::clock::now()).unwrap_or_default())
     }
 }
 
@@ -159,7 +158,7 @@ fn finish_replacing(files: &Files, node: NodeId) -> io::Result<()> {
     let Some((certificate, key)) = &files.own else { return Ok(()) };
     let works = |certificate: &Path, key: &Path| {
         let files = Files { own: Some((certificate.to_owned(), key.to_owned())), ..files.clone() };
-        let material = Material::load(&files, UnixTime::now()).ok();
+        let material = Material::load(&files, quorate_tls::clock::now()).ok();
         let own = material.and_then(|material| material.own);
         own.is_some_and(|own| !matches!(own.certificate.identity, Some(Identity::Node { id, .. }) if id != node))
     };
@@ -203,7 +202,7 @@ fn remind(material: &Renewal, file: &Path) {
     let material = material.current();
     let Some(own) = &material.own else { return };
     let (file, end) = (file.display(), own.ends);
-    match own.valid_for(UnixTime::now()) {
+    match own.valid_for(quorate_tls::clock::now()) {
         Some(left) if left > SOON => {}
         _ if end < own.certificate.not_after => tracing::warn!(
             %file,

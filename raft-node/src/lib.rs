@@ -23,8 +23,8 @@
 //! | `config`, `shutdown` | the settings; signals, and a timeout for each step of a shutdown |
 //! | `observe` | metrics, log lines, exit codes, and the HTTP port |
 //! | `connections`, `log_store` | incoming connections and their limits; the Raft log on disk |
-//! | `disk` | free space, the reserve, and what happens when a disk is full |
-//! | `advice`, `backoff`, `budget`, `clock`, `crash`, `durable`, `layout`, `member`, `runtime` | what many modules need |
+//! | `clock`, `disk` | the time on which the nodes agree; free space, the reserve, and what happens when a disk is full |
+//! | `advice`, `backoff`, `budget`, `crash`, `durable`, `layout`, `member`, `runtime` | what many modules need |
 mod advice;
 pub mod alarms;
 pub mod api;

@@ -27,7 +27,7 @@ use crate::{
     raft::group::{Group, Leader, Role},
     read::reader::Reader,
     runtime::{self, Task},
-    write::proposer::Proposer,
+    write::{proposer::Proposer, stamps::Stamps},
 };
 
 /// The group that runs on every node.
@@ -41,6 +41,8 @@ pub struct NoReplica(pub GroupId, pub Option<Leader>);
 /// One group on this node, with its tasks.
 pub struct Replica {
     pub proposer: Proposer,
+    /// The time of its next entry.
+    pub stamps: Arc<Stamps>,
     pub reader: Reader,
     /// When its leader was last heard.
     pub contact: Contact,
@@ -55,9 +57,9 @@ pub struct Replica {
 
 impl Replica {
     #[must_use]
-    pub fn new(proposer: Proposer, reader: Reader, contact: Contact) -> Self {
+    pub fn new(proposer: Proposer, stamps: Arc<Stamps>, reader: Reader, contact: Contact) -> Self {
         let (durable_applied_index, tasks, removed, arrived) = Default::default();
-        Self { proposer, reader, contact, durable_applied_index, tasks, removed, arrived }
+        Self { proposer, stamps, reader, contact, durable_applied_index, tasks, removed, arrived }
     }
 
     #[must_use]

@@ -251,11 +251,11 @@ commands! {
     EndProducer,
     SetRetention, Retain,
     SetCleanup, Compact,
-    SetTableLimits, ExpireRows, DeleteRows, SetAttributes,
+    SetTableLimits, SetExpiry, ExpireRows, DeleteRows, SetAttributes,
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
     CopyLogs, ReportArchive, HoldNewLogs, SetArchiveReads,
     ChangeLink, MirrorLogs,
-    MarkDigest, Seal, RaiseLevel, Split,
+    MarkDigest, Seal, RaiseLevel, AcceptTime, Split,
     SetPlacement, MirrorTies, SetStoredElsewhere,
 }
 

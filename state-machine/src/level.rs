@@ -145,6 +145,8 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Entry, 1, FormatLevel::FIRST),
     // With the leader's tenure.
     (Form::Entry, 2, FormatLevel::PRODUCERS),
+    // With an agreed time.
+    (Form::Entry, 3, FormatLevel::SERVICE),
     (Form::Group, 1, FormatLevel::FIRST),
     // Begins with the level and the version that it needs, like the rows of all later levels.
     (Form::Group, 2, FormatLevel::PRODUCERS),
@@ -199,6 +201,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Log, 13, FormatLevel::SAFEGUARDS), // its lineage, then another form
     (Form::Log, 14, FormatLevel::SAFEGUARDS), // its savings, then another form
     (Form::Part, 4, FormatLevel::SAFEGUARDS), // packed, or with a sent size
+    (Form::Log, 15, FormatLevel::SERVICE),    // how it ages, then another form
 ];
 
 /// The meaning of a number.
@@ -299,11 +302,12 @@ mod tests {
             Form::Row => {
                 crate::table::Row::decode(&bytes.to_vec().into()).err().map(|why| why.to_string())
             }
-            Form::JointStep => match crate::split::joint::refusal(Some(&bytes), Default::default())
-            {
-                Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
-                _ => None,
-            },
+            Form::JointStep => {
+                match crate::split::joint::refusal(Some(&bytes), &Default::default()) {
+                    Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
+                    _ => None,
+                }
+            }
             Form::Placement => match crate::command::SetPlacement::of_row(&bytes) {
                 Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
                 _ => None,

@@ -9,7 +9,8 @@
 //! | `types`, `limits`, `level` | the domain's types; every limit; which formats a group may use |
 //! | `command`, `outcome` | the list of commands, and their answers and refusals |
 //! | `batch`, `entry` | the bytes of a batch of records, and of a Raft entry |
-//! | `keys`, `values`, `digest`, `clock` | the stored state |
+//! | `keys`, `values`, `digest` | the stored state |
+//! | `clock` | dates and ages |
 //! | `apply`, `change`, `read` | how entries change the state, and how it is read |
 //! | `view`, `memory`, `rocks`, `image`, `store` | where the state is kept |
 //! | `topic` | which logs are the partitions of a topic, for rules and links |
@@ -34,7 +35,7 @@
 //! | `archive` | archivers' reports, and which logs are read from an archive |
 //! | `mirror` | links to other sites, and the copies that follow their logs |
 //! | `split` | which logs a group owns, and how it hands half of them to a new group |
-//! | `group` | digest marks, seals and the format level |
+//! | `group` | digest marks, seals, the format level, and accepting a jump of the clock |
 
 pub mod access;
 mod append;

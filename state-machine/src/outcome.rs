@@ -75,6 +75,8 @@ pub enum Accepted {
     Sealed,
     /// The group's level after the command.
     Raised(FormatLevel),
+    /// The group's clock after the command.
+    TimeAccepted(TimestampMs),
     /// The log, and whether it knew the producer.
     ProducerEnded(Incarnation, bool),
     /// The revision of the table of principals that is in force, and where the audit record went, if
@@ -192,6 +194,8 @@ pub struct LogDescription {
     pub mirroring: Mirroring,
     /// `None` for an ordinary log.
     pub table: Option<Box<Table>>,
+    /// Its rows stay past their time to live.
+    pub expiry_off: bool,
     /// 0: it never had attributes.
     pub attributes_version: u64,
     /// The incarnations that it continues.

@@ -28,6 +28,7 @@ pub use self::{
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},
     attributes::{self, Attributes},
+    clock::Stamp,
     cursor::{Cursor, CursorName, PROGRESS_PREFIX},
     keys::{self, BATCH, BatchKey, CURSOR},
     level::FormatLevel,
@@ -101,13 +102,24 @@ impl<V: View> Reader<V> {
         (self.group.level >= FormatLevel::PRODUCERS).then(|| self.group.clock.now())
     }
 
+    /// What the clock would show after an entry with this stamp. It moves only with entries.
+    #[must_use]
+    pub fn clock_after(&self, stamp: Stamp) -> TimestampMs {
+        if self.group.level < FormatLevel::PRODUCERS {
+            return self.group.log_time.max(stamp.time);
+        }
+        let mut clock = self.group.clock;
+        clock.advance(self.group.level, clock.term_of(stamp), stamp);
+        clock.now()
+    }
+
     /// Number of logs.
     #[must_use]
     pub fn log_count(&self) -> u64 {
         self.group.logs
     }
 
-    /// The highest leader timestamp applied.
+    /// The time of the latest entry ([`GroupMeta::log_time`]).
     #[must_use]
     pub fn log_time(&self) -> TimestampMs {
         self.group.log_time
@@ -219,14 +231,14 @@ impl<V: View> Reader<V> {
         named.collect()
     }
 
-    /// The first offset of a log that `retention` and its cursors would keep at the wall-clock time `wall`.
+    /// The first offset of a log that `retention` and its cursors would keep in an entry with this stamp.
     pub fn first_kept(
         &self,
         name: &LogName,
         retention: &Retention,
-        wall: TimestampMs,
+        stamp: Stamp,
     ) -> Result<Option<Offset>, ViewError> {
-        crate::retention::apply::preview(&self.view, name.as_str(), retention, wall)
+        crate::retention::apply::preview(&self.view, name.as_str(), retention, stamp)
     }
 
     /// Up to `limit` cursors of a log whose names sort after `after`, in order of their names.

@@ -7,7 +7,7 @@ use quorate_state_machine::{
     apply::ApplyItem,
     archive::Report,
     batch::{RecordRef, encode},
-    clock::Tenure,
+    clock::{GRANT_MS, Stamp, Tenure, Trust},
     command::*,
     copy::{INCARNATIONS, LEAP},
     cursor::{Ack, Ask, Cursor, CursorCopy, CursorName, Delivered, Hold, Mode, Span, Start},
@@ -30,6 +30,8 @@ pub(super) struct Group {
     /// The leader's tenure. Its wall clock stands still, except in `run_at`.
     led_ms: Option<u64>,
     term: Term,
+    /// The time on which the nodes agree, if they do.
+    pub(super) agreed_ms: Option<u64>,
     /// Long histories are applied again in only so many ways.
     pub(super) most_splits: usize,
 }
@@ -41,6 +43,7 @@ impl Group {
             items: Vec::new(),
             led_ms: None,
             term: Term(1),
+            agreed_ms: None,
             most_splits: usize::MAX,
         };
         this.ok(RaiseLevel { level: FormatLevel::COPIES, version: "0.8.0".to_owned() });
@@ -62,12 +65,14 @@ impl Group {
         command: impl Into<Command>,
         wall: u64,
     ) -> Result<Accepted, Refused> {
-        let mut entry = match self.led_ms {
-            Some(ms) => EntryBuilder::with_tenure(Tenure { term: self.term, ms }),
-            None => EntryBuilder::new(),
+        let stamp = Stamp {
+            time: TimestampMs(self.agreed_ms.unwrap_or(wall)),
+            tenure: self.led_ms.map(|ms| Tenure { term: self.term, ms }),
+            trust: self.agreed_ms.map(|_| Trust { grant_ms: GRANT_MS }),
         };
+        let mut entry = EntryBuilder::for_stamp(stamp);
         entry.push(&command.into());
-        self.run_bytes(entry.finish(TimestampMs(wall)))
+        self.run_bytes(entry.finish(stamp.time))
     }
 
     /// Later entries are those of a new leader.
@@ -78,6 +83,7 @@ impl Group {
 
     pub(super) fn pass(&mut self, ms: u64) {
         *self.led_ms.get_or_insert(0) += ms;
+        self.agreed_ms = self.agreed_ms.map(|agreed| agreed + ms);
     }
 
     pub(super) fn run_bytes(&mut self, payload: Bytes) -> Result<Accepted, Refused> {
@@ -191,8 +197,11 @@ pub(super) fn begin(start: u64) -> LogCopy {
 }
 
 pub(super) fn batch(first: u64, sequence: Option<u64>) -> CopiedBatch {
+    batch_at(first, sequence, TimestampMs(NOW - 10_000 + first))
+}
+
+pub(super) fn batch_at(first: u64, sequence: Option<u64>, time: TimestampMs) -> CopiedBatch {
     let producer = sequence.map(|sequence| (PRODUCER, Sequence(sequence)));
-    let time = TimestampMs(NOW - 10_000 + first);
     CopiedBatch::new(Offset(first), time, Some(WriterEpoch(3)), producer, None, &pair())
 }
 

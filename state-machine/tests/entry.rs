@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::{collection::vec, option, prelude::*};
 use quorate_state_machine::{
     batch::{Packed, Packing, RecordRef, encode},
-    clock::Tenure,
+    clock::{Stamp, Tenure, Trust},
     command::{
         AppendPart, Command, CreateLog, DeleteLog, EndProducer, Fence, MarkDigest, RaiseLevel,
         Retain, Seal, SetReadLevel, SetRetention, TrimLog,
@@ -139,9 +139,12 @@ proptest! {
         timestamp in any::<u64>(),
         commands in vec(command(), 0..8),
         tenure in option::of(any::<(u64, u64)>()),
+        grant_ms in option::of(any::<u64>()),
     ) {
         let tenure = tenure.map(|(term, ms)| Tenure { term: Term(term), ms });
-        let mut builder = tenure.map_or_else(EntryBuilder::new, EntryBuilder::with_tenure);
+        let trust = tenure.and(grant_ms).map(|grant_ms| Trust { grant_ms });
+        let stamp = Stamp { time: TimestampMs(timestamp), tenure, trust };
+        let mut builder = EntryBuilder::for_stamp(stamp);
         for (n, command) in commands.iter().enumerate() {
             let before = builder.len();
             builder.push(command);
@@ -153,7 +156,7 @@ proptest! {
         prop_assert_eq!(entry.len(), length);
         let view = EntryView::parse(&entry).expect("just written");
         prop_assert_eq!(view.timestamp(), TimestampMs(timestamp));
-        prop_assert_eq!(view.tenure(), tenure);
+        prop_assert_eq!(view.stamp(), stamp);
         prop_assert_eq!(view.len(), commands.len());
         let read: Vec<_> = view.commands().map(|c| c.expect("just written").to_command()).collect();
         prop_assert_eq!(&read, &commands);
@@ -218,7 +221,7 @@ fn the_largest_overheads_are_as_stated() {
     };
     let bytes = part.batch.body.plain_len();
     for parts in [1, 2, 64] {
-        let mut entry = EntryBuilder::with_tenure(Tenure { term: Term(1), ms: 1 });
+        let mut entry = EntryBuilder::for_stamp(Stamp { time: TimestampMs(0), tenure: Some(Tenure { term: Term(1), ms: 1 }), trust: Some(Trust { grant_ms: 1 }) });
         entry.push(&Command::Append(vec![part.clone(); parts]));
         let entry = entry.finish(TimestampMs(0));
         assert_eq!(entry.len(), ENTRY_OVERHEAD + parts * (MAX_PART_OVERHEAD + bytes));

@@ -24,6 +24,7 @@ mod rocks;
 mod rocks_model;
 mod row_removal;
 mod script;
+mod skips;
 mod splits;
 #[cfg(feature = "rocksdb")]
 mod stream;

@@ -62,6 +62,7 @@ pub(super) fn source() -> SourceLog {
         attributes: None,
         lineage: Default::default(),
         relayed: false,
+        aging: Default::default(),
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! - `identity`: the node or the client that a certificate names.
 //! - `certificate`: what a certificate says, in plain values.
-//! - `trust`: which certificates are accepted, at a given time.
+//! - `trust`: which certificates are accepted, at a given time; `clock`: which time that is.
 //! - `material`: certificate, key and authorities from files, accepted as a whole or not at all.
 //! - `renewal`: the files are read again while the program runs.
 //! - `session`: rustls' settings for both ends of a connection.
@@ -15,6 +15,7 @@
 #[cfg(feature = "authority")]
 pub mod authority;
 pub mod certificate;
+pub mod clock;
 #[cfg(feature = "connector")]
 pub mod coalesce;
 #[cfg(feature = "connector")]

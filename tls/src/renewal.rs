@@ -10,10 +10,7 @@ use std::{
     time::Duration,
 };
 
-use rustls::{
-    CertificateError,
-    pki_types::{CertificateDer, UnixTime},
-};
+use rustls::{CertificateError, pki_types::CertificateDer};
 
 use crate::{
     material::{Contents, Files, Material, Own, Unusable},
@@ -122,7 +119,7 @@ impl Renewal {
         if contents.digest() == current.digest {
             return Ok(None);
         }
-        let new = Material::of(&self.files, &contents, UnixTime::now(), Duration::ZERO)?;
+        let new = Material::of(&self.files, &contents, crate::clock::now(), Duration::ZERO)?;
         let unfit = |material: &Material| material.own.as_ref().and_then(&self.job);
         match (unfit(&current), unfit(&new), &self.files.own) {
             (None, Some(problem), Some((file, _))) => Err(Unusable { file: file.clone(), problem }),
@@ -138,7 +135,7 @@ fn read_at_start(
     grace: Duration,
     pause: impl FnOnce(),
 ) -> Result<Material, Unusable> {
-    let read = || Material::of(files, &Contents::read(files)?, UnixTime::now(), grace);
+    let read = || Material::of(files, &Contents::read(files)?, crate::clock::now(), grace);
     match read() {
         Err(_) if has_new_key(files) => {
             pause();
@@ -178,7 +175,7 @@ impl Revocation {
         let material = self.renewal.current();
         let is_revoked = [&material.trust, &material.client_trust].into_iter().any(|trust| {
             // Also one that has expired and is still accepted.
-            let verified = trust.verify(chain, usage, UnixTime::now(), Duration::MAX);
+            let verified = trust.verify(chain, usage, crate::clock::now(), Duration::MAX);
             verified == Err(CertificateError::Revoked.into())
         });
         if !is_revoked {

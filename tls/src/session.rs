@@ -137,7 +137,7 @@ fn server_config(
 ) -> Result<ServerConfig, Error> {
     let own = material.own.as_ref();
     let own = own.ok_or_else(|| Error::General("a server needs a certificate".to_owned()))?;
-    let builder = ServerConfig::builder_with_provider(provider())
+    let builder = ServerConfig::builder_with_details(provider(), crate::clock::provider())
         .with_protocol_versions(oldest.versions())?;
     let verifier = |trust: &Arc<Trust>, mandatory, grace| {
         Arc::new(CallersVerifier { trust: trust.clone(), mandatory, grace, witness })
@@ -190,7 +190,7 @@ pub fn client(
     oldest: Oldest,
 ) -> Result<ClientConfig, Error> {
     let verifier = ServerVerifier { trust: material.trust.clone(), wanted };
-    let builder = ClientConfig::builder_with_provider(provider())
+    let builder = ClientConfig::builder_with_details(provider(), crate::clock::provider())
         .with_protocol_versions(oldest.versions())?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));

@@ -223,9 +223,11 @@ pub(crate) fn words(why: &webpki::Error) -> String {
 #[must_use]
 pub fn explain(why: &Error) -> String {
     let Error::InvalidCertificate(why) = why else { return why.to_string() };
+    // A machine whose clock is years off reaches nobody who could tell it so.
+    let now = || crate::material::date(crate::clock::now().as_secs().cast_signed());
     match why {
-        CertificateError::Expired => "it has expired".to_owned(),
-        CertificateError::NotValidYet => "it is not valid yet".to_owned(),
+        CertificateError::Expired => format!("it has expired (the time here is {})", now()),
+        CertificateError::NotValidYet => format!("it is not valid yet (the time here is {})", now()),
         CertificateError::Revoked => "it was revoked".to_owned(),
         CertificateError::UnknownIssuer => "no trusted authority has issued it".to_owned(),
         CertificateError::BadSignature => "the trusted authority of that name has not signed it; it may be of an older or a newer one".to_owned(),

@@ -34,6 +34,7 @@ const (
 	AdminService_AddLearner_FullMethodName      = "/quorate.admin.v1.AdminService/AddLearner"
 	AdminService_ChangeMembers_FullMethodName   = "/quorate.admin.v1.AdminService/ChangeMembers"
 	AdminService_RaiseLevel_FullMethodName      = "/quorate.admin.v1.AdminService/RaiseLevel"
+	AdminService_AcceptTime_FullMethodName      = "/quorate.admin.v1.AdminService/AcceptTime"
 	AdminService_PlanSplits_FullMethodName      = "/quorate.admin.v1.AdminService/PlanSplits"
 	AdminService_SplitGroup_FullMethodName      = "/quorate.admin.v1.AdminService/SplitGroup"
 	AdminService_GetPlacement_FullMethodName    = "/quorate.admin.v1.AdminService/GetPlacement"
@@ -87,6 +88,9 @@ type AdminServiceClient interface {
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(ctx context.Context, in *RaiseLevelRequest, opts ...grpc.CallOption) (*RaiseLevelResponse, error)
+	// Lets a group's clock jump to the time on which the nodes agree, although that is more than 35 days ahead. Dates can't
+	// be taken back. Leader only. Requires format level 15.
+	AcceptTime(ctx context.Context, in *AcceptTimeRequest, opts ...grpc.CallOption) (*AcceptTimeResponse, error)
 	// Reports what the next splits would do, and what stands in their way. Changes nothing.
 	PlanSplits(ctx context.Context, in *PlanSplitsRequest, opts ...grpc.CallOption) (*PlanSplitsResponse, error)
 	// Adds a group, which takes over about half of the logs of its parent. Returns when the new group has committed an
@@ -235,6 +239,16 @@ func (c *adminServiceClient) RaiseLevel(ctx context.Context, in *RaiseLevelReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RaiseLevelResponse)
 	err := c.cc.Invoke(ctx, AdminService_RaiseLevel_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) AcceptTime(ctx context.Context, in *AcceptTimeRequest, opts ...grpc.CallOption) (*AcceptTimeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptTimeResponse)
+	err := c.cc.Invoke(ctx, AdminService_AcceptTime_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -427,6 +441,9 @@ type AdminServiceServer interface {
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error)
+	// Lets a group's clock jump to the time on which the nodes agree, although that is more than 35 days ahead. Dates can't
+	// be taken back. Leader only. Requires format level 15.
+	AcceptTime(context.Context, *AcceptTimeRequest) (*AcceptTimeResponse, error)
 	// Reports what the next splits would do, and what stands in their way. Changes nothing.
 	PlanSplits(context.Context, *PlanSplitsRequest) (*PlanSplitsResponse, error)
 	// Adds a group, which takes over about half of the logs of its parent. Returns when the new group has committed an
@@ -510,6 +527,9 @@ func (UnimplementedAdminServiceServer) ChangeMembers(context.Context, *ChangeMem
 }
 func (UnimplementedAdminServiceServer) RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RaiseLevel not implemented")
+}
+func (UnimplementedAdminServiceServer) AcceptTime(context.Context, *AcceptTimeRequest) (*AcceptTimeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptTime not implemented")
 }
 func (UnimplementedAdminServiceServer) PlanSplits(context.Context, *PlanSplitsRequest) (*PlanSplitsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanSplits not implemented")
@@ -750,6 +770,24 @@ func _AdminService_RaiseLevel_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).RaiseLevel(ctx, req.(*RaiseLevelRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_AcceptTime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptTimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).AcceptTime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_AcceptTime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).AcceptTime(ctx, req.(*AcceptTimeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1045,6 +1083,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RaiseLevel",
 			Handler:    _AdminService_RaiseLevel_Handler,
+		},
+		{
+			MethodName: "AcceptTime",
+			Handler:    _AdminService_AcceptTime_Handler,
 		},
 		{
 			MethodName: "PlanSplits",

@@ -144,8 +144,16 @@ impl Client {
             name: name.to_owned(),
             limits,
             incarnation,
-            cleanup: None,
+            ..Default::default()
         };
+        self.change_table(name, request).await
+    }
+
+    pub(super) async fn change_table(
+        &self,
+        name: &str,
+        request: wire::SetTableLimitsRequest,
+    ) -> Result<LogInfo> {
         let call = Call::write("SetTableLimits", name, Safety::Repeatable);
         let (answer, endpoint) = self.call(call, rpc!(set_table_limits, request)).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());

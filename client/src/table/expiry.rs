@@ -91,4 +91,43 @@ impl Client {
         }
         Ok(log)
     }
+
+    /// Turns the expiry of a table's rows on or off. A restore leaves it off. Rows go on aging meanwhile,
+    /// so turning it on deletes those whose time has passed.
+    ///
+    /// # Errors
+    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`], and
+    /// [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.10.0.
+    pub async fn set_expiry(
+        &self,
+        name: &str,
+        on: bool,
+        incarnation: Option<u64>,
+    ) -> Result<LogInfo> {
+        let is_set = |log: &LogInfo| log.table.is_some_and(|table| table.expiry_off != on);
+        let (log, _) = self.describe_log(name, &Consistency::linearizable()).await?;
+        if is_set(&log) && incarnation.is_none_or(|asked| asked == log.incarnation) {
+            return Ok(log);
+        }
+        let request = quorate_proto::v1::SetTableLimitsRequest {
+            name: name.to_owned(),
+            limits: log.table.and_then(|table| table.limits),
+            incarnation: incarnation.or(Some(log.incarnation)),
+            cleanup: None,
+            expiry: Some(on),
+        };
+        // An older node takes this for a change of the limits, which it refuses during a restore.
+        match self.change_table(name, request).await {
+            Ok(changed) if is_set(&changed) => Ok(changed),
+            Err(error) if error.kind() != ErrorKind::ReadOnly || log.copying.is_empty() => {
+                Err(error)
+            }
+            _ => Err(Error::of(
+                ErrorKind::Unsupported,
+                format!(
+                    "the rows of {name:?} still expire: turning that off needs version 0.10.0 on all nodes"
+                ),
+            )),
+        }
+    }
 }

@@ -79,6 +79,7 @@ pub(super) async fn limit(
 async fn set_policy(client: &Client, log: &LogInfo, wanted: Limits) -> Result<bool, Error> {
     let compact = Cleanup { policy: CleanupPolicy::Compact.into(), ..Cleanup::default() };
     let request = wire::SetTableLimitsRequest {
+        expiry: None,
         name: log.name.clone(),
         limits: wanted.table.map(|limits| limits.to_wire()),
         incarnation: Some(log.incarnation),

@@ -527,6 +527,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "raise_level"))
     }
 
+    /// `AdminService.AcceptTime`.
+    async fn accept_time(
+        &self,
+        to: &Endpoint,
+        request: admin::AcceptTimeRequest,
+        timeout: Duration,
+    ) -> Result<admin::AcceptTimeResponse> {
+        Err(unsupported(to, "accept_time"))
+    }
+
     /// `AdminService.TriggerSnapshot`.
     async fn trigger_snapshot(
         &self,
@@ -660,6 +670,7 @@ macro_rules! unary_rpcs {
             change_placement(admin_service, admin::ChangePlacementRequest) -> admin::ChangePlacementResponse, write: true;
             add_learner(admin_service, admin::AddLearnerRequest) -> admin::MembersResponse, write: true;
             change_members(admin_service, admin::ChangeMembersRequest) -> admin::MembersResponse, write: true;
+            accept_time(admin_service, admin::AcceptTimeRequest) -> admin::AcceptTimeResponse, write: true;
             raise_level(admin_service, admin::RaiseLevelRequest) -> admin::RaiseLevelResponse, write: true;
             trigger_snapshot(admin_service, admin::TriggerSnapshotRequest) -> admin::TriggerSnapshotResponse, write: true;
             mark_digest(admin_service, admin::MarkDigestRequest) -> admin::MarkDigestResponse, write: true;

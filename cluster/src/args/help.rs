@@ -14,7 +14,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Workers and locks", &["consume", "cursor", "redrive", "lock"]),
     ("HTTP and Kafka", &["gateway"]),
     ("Backups and sites", &["archive", "restore", "mirror", "drill"]),
-    ("Run a cluster", &["member", "leaders", "group", "placement", "upgrade", "verify"]),
+    ("Run a cluster", &["member", "leaders", "group", "placement", "upgrade", "clock", "verify"]),
     ("Security", &["access", "cert"]),
     ("Tools", &["bench", "config", "completions", "manual"]),
 ];

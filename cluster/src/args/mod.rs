@@ -5,6 +5,7 @@
 mod access;
 mod append;
 mod cert;
+mod clock;
 mod config;
 mod consume;
 mod cursor;
@@ -42,6 +43,7 @@ pub use self::{
         CertArgs, CertCommand, CheckArgs, InitArgs, Issuing, RenewArgs, RevokeCertificateArgs,
         ShowArgs,
     },
+    clock::{ClockArgs, ClockCommand},
     config::{ConfigArgs, ConfigCommand},
     consume::{ConsumeArgs, RedriveArgs},
     cursor::{CursorArgs, CursorCommand},
@@ -182,6 +184,8 @@ pub enum Command {
     Placement(PlacementArgs),
     /// Check that an upgrade can begin, or finish it
     Upgrade(UpgradeArgs),
+    /// Accept a jump of the cluster's time
+    Clock(ClockArgs),
     /// Manage principals, permissions and tokens
     Access(AccessArgs),
     /// Create, check and revoke the certificates of a cluster

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod append;
 pub mod cert;
+pub mod clock;
 pub mod consume;
 pub mod cursors;
 pub mod dev;
@@ -163,6 +164,7 @@ fn online(
                 | Command::Member(_)
                 | Command::Verify(_)
                 | Command::Upgrade(_)
+                | Command::Clock(_)
                 | Command::Leaders(_)
                 | Command::Group(_)
                 | Command::Placement(_)
@@ -248,6 +250,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Member(args) => member::run(&args.command, global, output).await?,
         Command::Placement(args) => placement::run(&args, global, output).await?,
         Command::Group(args) => group::run(&args.command, global, output).await?,
+        Command::Clock(args) => clock::run(&args.command, global, output).await?,
         Command::Upgrade(args) => upgrade::run(&args.command, global, output).await?,
         Command::Access(args) => return access::run(&args.command, global, output).await,
         Command::Cert(CertArgs { command: CertCommand::Revoke(args) }) => {

@@ -255,9 +255,22 @@ impl Cluster {
         self.nodes[node - 1].start(command).expect("a node starts");
     }
 
+    /// Restarts one node with more variables, which only this start gets.
+    pub fn restart_node_in(&mut self, node: usize, variables: Vec<(&'static str, String)>) {
+        self.kill_node(node);
+        let shared = std::mem::replace(&mut self.environment, variables);
+        self.start_node(node);
+        self.environment = shared;
+    }
+
     /// Restarts all nodes. They and all later commands get these variables.
     pub fn restart_in(&mut self, environment: Vec<(&'static str, String)>) {
         (1..=self.nodes.len()).for_each(|node| self.kill_node(node));
+        self.start_in(environment);
+    }
+
+    /// The same for nodes that are stopped.
+    pub fn start_in(&mut self, environment: Vec<(&'static str, String)>) {
         self.environment = environment;
         self.start_all();
     }

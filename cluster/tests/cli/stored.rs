@@ -1,6 +1,6 @@
 //! This version opens the data of each released one and works with it. `tests/stored` has an archive for
 //! each release, with three stopped nodes and the answers that they must give. Those named `archive-*` have what
-//! `quorate archive run` wrote instead.
+//! `quorate archive run` wrote instead, and those named `empty-*` have nodes without logs, for tests at their format level.
 
 use std::{fs, path::Path, process::Command};
 

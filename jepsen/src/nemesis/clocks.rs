@@ -5,11 +5,12 @@ use std::sync::Arc;
 use anyhow::Result;
 
 use super::{
-    processes::stop,
+    dates::{self, Canary},
+    processes::{release, stop, take_down},
     strike::{Effect, Strike},
     target::Target,
 };
-use crate::world::machine::Machine;
+use crate::world::{machine::Machine, needs::Need};
 
 pub(super) async fn jump(strike: &mut Strike<'_>, target: Target, seconds: i64) -> Result<Effect> {
     let machines = strike.aim(target).await?;
@@ -17,8 +18,28 @@ pub(super) async fn jump(strike: &mut Strike<'_>, target: Target, seconds: i64) 
     machines.iter().try_for_each(|machine| machine.clock()?.set(seconds))?;
     strike.last().await;
     let effect = effect(&machines);
+    let is_minority = machines.len() * 2 < strike.site.nodes().len();
+    if !is_minority {
+        // The groups' clocks may have followed, and can't go back.
+        strike.world.expect_alarm(quorate_proto::alarms::CLOCK_WRONG);
+    } else if Need::OnlyNodes.unmet_by(&strike.world.topology).is_none() {
+        dates::check(strike).await?;
+    }
     machines.iter().try_for_each(|machine| machine.clock()?.set(0))?;
     effect
+}
+
+pub(super) async fn off_for_days(strike: &mut Strike<'_>, days: u32) -> Result<Effect> {
+    let canary = Canary::write(strike).await?;
+    let machines = strike.aim(Target::All).await?;
+    let killed = take_down(strike, &machines).await?;
+    strike.world.rack.calendar.pass(days);
+    strike.world.machines().iter().try_for_each(|machine| machine.clock()?.set(0))?;
+    strike.last().await;
+    release(&machines)?;
+    dates::check(strike).await?;
+    canary.check(strike).await?;
+    Ok(Effect::new(killed, "nodes were off for days"))
 }
 
 pub(super) async fn run_fast(

@@ -71,6 +71,8 @@ pub enum Fault {
         /// Seconds from the right time.
         seconds: i64,
     },
+    /// All nodes are killed, and start again so many days later.
+    OffForDays { days: u32 },
     /// All clocks of a node run fast. It is restarted at the start and at the end of the fault.
     FastClock {
         target: Target,
@@ -209,6 +211,7 @@ impl Fault {
             Self::SlowLink { .. } => Kind::SlowLink,
             Self::StallApply { .. } => Kind::StallApply,
             Self::ClockJump { .. } => Kind::ClockJump,
+            Self::OffForDays { .. } => Kind::OffForDays,
             Self::FastClock { .. } => Kind::FastClock,
             Self::FallBehind { .. } => Kind::FallBehind,
             Self::KillAll => Kind::KillAll,
@@ -258,6 +261,7 @@ impl Kind {
             Self::Delay | Self::SlowLink => &[Need::SlowLinks],
             Self::StallApply => &[Need::Tracing],
             Self::ClockJump | Self::FastClock => &[Need::Clocks],
+            Self::OffForDays => &[Need::Clocks, Need::OnlyNodes],
             Self::SlowDisk | Self::StallDisk | Self::HungDisk => &[Need::FaultyDisks],
             Self::DiskFull | Self::SyncError | Self::QuickRestart => &[Need::FaultyDisks],
             Self::BitFlip | Self::BitRot | Self::RottenByte | Self::LostFile => &[Need::Files],
@@ -336,6 +340,8 @@ named! {
         ClockJump = "clock-jump",
         /// Makes all clocks of a node run fast (needs libfaketime).
         FastClock = "fast-clock",
+        /// Kills all nodes, and starts them days later (needs libfaketime).
+        OffForDays = "off-for-days",
         /// Makes the disk of a leader hang until it is replaced.
         HungDisk = "hung-disk",
         /// Flips a bit of a stored record under a running node, which must repair it.

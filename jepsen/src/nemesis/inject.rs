@@ -59,6 +59,7 @@ impl Fault {
                 Self::ClockJump { target, seconds }
             }
             Kind::FastClock => Self::FastClock { target, percent: *seed.pick(&[110, 150, 200]) },
+            Kind::OffForDays => Self::OffForDays { days: *seed.pick(&[2, 3, 14]) },
             Kind::FallBehind => Self::FallBehind { follower: some },
             Kind::Kill => Self::Kill { target },
             Kind::Pause => Self::Pause { target, delay_ms: 0 },
@@ -143,6 +144,7 @@ impl Fault {
             Self::StallApply { target } => processes::stall_apply(strike, target).await,
             Self::RollingRestart => processes::rolling_restart(strike).await,
             Self::ClockJump { target, seconds } => clocks::jump(strike, target, seconds).await,
+            Self::OffForDays { days } => clocks::off_for_days(strike, days).await,
             Self::FastClock { target, percent } => clocks::run_fast(strike, target, percent).await,
             Self::ExpiringCertificate { target, restarts } => {
                 credentials::expire_certificate(strike, target, restarts).await

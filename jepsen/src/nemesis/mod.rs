@@ -8,6 +8,7 @@ mod archives;
 mod clocks;
 mod consensus;
 mod credentials;
+mod dates;
 mod disks;
 pub mod fault;
 pub mod inject;

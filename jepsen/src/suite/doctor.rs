@@ -212,7 +212,7 @@ fn threads() -> Result<String> {
 }
 
 fn clocks(dir: &Path) -> Result<String> {
-    let clock = Clock::new(dir, "doctor")?;
+    let clock = Clock::new(dir, "doctor", Default::default())?;
     let now = || -> Result<i64> {
         let mut date = Command::new("date");
         let output = date.arg("+%s").envs(clock.environment()).output().context("starting date")?;

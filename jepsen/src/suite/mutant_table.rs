@@ -45,6 +45,20 @@ const KILLED_LEADER: Fault = Fault::Kill { target: Target::Leader };
 const DAMAGED_FOLLOWER: Fault = Fault::BitRot { target: Target::Follower(0) };
 const SLOW_FOLLOWER: Fault = Fault::SlowDisk { target: Target::Follower(0), stall_ms: 300 };
 
+const WEEKEND: Fault = Fault::OffForDays { days: 3 };
+
+/// Producers, and one fault of the clocks.
+fn with_clocks(fault: Fault, seed: u64) -> Plan {
+    Plain {
+        workload: Workload::Idempotent,
+        concurrency: 12,
+        rate: 200,
+        windows: &[Window::new(3_000, 1_500, fault)],
+        time_limit: 10,
+    }
+    .plan(seed)
+}
+
 /// An acknowledged append is missing, or is elsewhere.
 const LOST: &[&str] = &["lost-append", "moved-append"];
 
@@ -434,6 +448,30 @@ pub const ALL: &[Mutant] = &[
             .plan(seed)
         },
         caught_as: &["scan-differs"],
+    },
+    Mutant {
+        name: "own_clock_counts_as_agreed",
+        what: "a leader dates records by its own clock",
+        breaks: "G26",
+        program: Program::Node,
+        plan: |seed| with_clocks(Fault::ClockJump { target: Target::Leader, seconds: 3600 }, seed),
+        caught_as: &["wrong-date"],
+    },
+    Mutant {
+        name: "skip_counts_as_age",
+        what: "a jump of the group's clock ages records and rows",
+        breaks: "P17",
+        program: Program::Node,
+        plan: |seed| with_clocks(WEEKEND, seed),
+        caught_as: &["expired-early"],
+    },
+    Mutant {
+        name: "producers_ignore_skips",
+        what: "a jump of the group's clock makes logs forget their producers",
+        breaks: "P4",
+        program: Program::Node,
+        plan: |seed| with_clocks(WEEKEND, seed),
+        caught_as: &["sequence-broken"],
     },
     Mutant {
         name: "stalled_leader_stays",

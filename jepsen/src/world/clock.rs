@@ -8,7 +8,11 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicU32, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering},
+    },
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Context as _, Result, bail};
@@ -17,6 +21,28 @@ use crate::world::preload;
 
 /// The path of the library on Debian and its derivatives, below the folder of the architecture.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
+
+/// The right time in a run. It is the runner's, plus the days for which all nodes were off.
+#[derive(Clone, Debug, Default)]
+pub struct Calendar(Arc<AtomicI64>);
+
+impl Calendar {
+    /// Lets days pass. A clock shows them once it is set.
+    pub fn pass(&self, days: u32) {
+        self.0.fetch_add(i64::from(days) * 86_400, Ordering::Relaxed);
+    }
+
+    fn ahead_s(&self) -> i64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        let runner = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
+        (runner.as_millis() as u64).saturating_add_signed(self.ahead_s() * 1000)
+    }
+}
 
 /// The clocks of one node.
 #[derive(Debug)]
@@ -28,6 +54,7 @@ pub struct Clock {
     /// Percent of the true rate, from the next start on.
     percent: AtomicU32,
     was_wrong: AtomicBool,
+    calendar: Calendar,
 }
 
 /// Environment variables.
@@ -38,11 +65,12 @@ impl Clock {
     ///
     /// # Errors
     /// There is no libfaketime, or no C compiler.
-    pub fn new(dir: &Path, name: &str) -> Result<Self> {
+    pub fn new(dir: &Path, name: &str, calendar: Calendar) -> Result<Self> {
         let first = preload::library(dir, preload::CLOCK)?;
         let libraries = format!("{}:{}", first.display(), library()?);
         let offset = dir.join(format!("{name}.clock"));
-        let clock = Self { libraries, offset, percent: 100.into(), was_wrong: false.into() };
+        let clock =
+            Self { libraries, offset, percent: 100.into(), was_wrong: false.into(), calendar };
         clock.set(0)?;
         Ok(clock)
     }
@@ -55,7 +83,7 @@ impl Clock {
         self.was_wrong.fetch_or(seconds != 0, Ordering::Relaxed);
         // A rename, so that the node never reads an incomplete file.
         let new = self.offset.with_extension("new");
-        fs::write(&new, format!("{seconds:+}\n"))?;
+        fs::write(&new, format!("{:+}\n", seconds + self.calendar.ahead_s()))?;
         Ok(fs::rename(&new, &self.offset)?)
     }
 
@@ -83,7 +111,10 @@ impl Clock {
             set("FAKETIME_NO_CACHE", "1");
             set("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         } else {
-            set("FAKETIME", &format!("+0 x{}.{:02}", percent / 100, percent % 100));
+            set(
+                "FAKETIME",
+                &format!("{:+} x{}.{:02}", self.calendar.ahead_s(), percent / 100, percent % 100),
+            );
         }
         environment
     }

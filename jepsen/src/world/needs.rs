@@ -24,6 +24,8 @@ pub enum Need {
     S3,
     /// Any service.
     AnyService,
+    /// No certificates and no services, which go by the runner's own time.
+    OnlyNodes,
 
     /// Links that can be cut.
     Links,
@@ -71,6 +73,12 @@ impl Need {
             Self::S3 if topology.archiving.weed.is_none() => {
                 Some("S3, as in `archive --weed`".to_owned())
             }
+            Self::OnlyNodes
+                if topology.install != Install::Files
+                    || !topology.running_services().is_empty() =>
+            {
+                Some("--install files, one site and no services".to_owned())
+            }
             Self::AnyService if topology.running_services().is_empty() => {
                 Some("--services archiver or kafka, or --sites 2".to_owned())
             }
@@ -82,7 +90,7 @@ impl Need {
     #[must_use]
     pub fn unmet_by_ssh(self) -> Option<&'static str> {
         match self {
-            Self::Links => None,
+            Self::Links | Self::OnlyNodes => None,
             Self::SlowLinks => Some("a packet filter can't slow links down"),
             Self::Tracing => Some("the runner can't trace processes there"),
             Self::Clocks | Self::FaultyDisks => Some("no library is preloaded there"),

@@ -13,6 +13,7 @@ use quorate_jepsen_core::ids::Node;
 use quorate_local::Ports;
 
 use super::{
+    clock::Calendar,
     needs::Need,
     network::{Lab, Network, hosts::Fleet, lab::CLIENT_PORT},
     programs::Programs,
@@ -56,6 +57,7 @@ pub enum Port {
 pub struct Rack {
     pub between: Between,
     pub programs: Programs,
+    pub calendar: Calendar,
     needs: BTreeSet<Need>,
     network: Option<Network>,
     ports: Ports,
@@ -72,7 +74,15 @@ impl Rack {
             Between::Fleet(fleet) => Some(Network::in_fleet(fleet.clone())?),
         };
         let ports = Ports::reserve(2 * PORTS_APART + BEHIND_PROXY)?;
-        Ok(Arc::new(Self { between, programs, needs, network, ports, taken: Mutex::default() }))
+        Ok(Arc::new(Self {
+            between,
+            programs,
+            calendar: Calendar::default(),
+            needs,
+            network,
+            ports,
+            taken: Mutex::default(),
+        }))
     }
 
     /// Whether anything in the run has this need.

@@ -84,6 +84,9 @@ alarms! {
     DataDamaged: "data_damaged" false 0
         "Stored data on a node is damaged, and is not repaired yet. The node keeps looking for an intact copy."
         "Start any nodes that are down. If no copy of a record is found, set `archive.url`. Don't remove or rebuild any node meanwhile: it may have the only intact copy of a record.";
+    ClockWrong: "clock_wrong" false 5
+        "The clock of a node or of a group is more than a minute from the time on which most voters agree, or they agree on none."
+        "Check the time service on the nodes. No record expires early meanwhile.";
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";

@@ -3,18 +3,19 @@
 //! - `alarm`: every alarm, declared once.
 //! - `rules`: which of them apply now, from plain facts.
 //! - `archives`: how current the archives are.
+//! - `clocks`: nodes and groups whose time is wrong.
 //! - `credentials`: tokens and client certificates that expire while they are in use.
 //! - `links`: how current the copies of other sites' logs are.
 //! - `placement`: zones that are down, and groups that lack voters.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `silent`: which nodes don't answer this one.
-//! - `timestamps`: a warning while a group's clock catches up.
 //!
 //! A node reports only what it sees itself. To show the whole cluster, `node::overview` and
 //! `quorate status` ask every node and merge the answers.
 pub mod alarm;
 pub mod archives;
+mod clocks;
 pub mod credentials;
 pub mod history;
 pub mod leaders;
@@ -22,7 +23,6 @@ pub mod links;
 pub mod placement;
 pub mod rules;
 pub mod silent;
-mod timestamps;
 
 use std::{
     collections::BTreeMap,
@@ -32,7 +32,10 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_proto::zones::CriticalZones;
-use quorate_state_machine::types::{GroupId, LogIndex};
+use quorate_state_machine::{
+    clock::Stamp,
+    types::{GroupId, LogIndex},
+};
 
 use self::{
     alarm::Alarm,
@@ -42,10 +45,9 @@ use self::{
     placement::PlacementFacts,
     rules::{About, Alarms, Facts, GroupFacts},
     silent::Silent,
-    timestamps::Timestamps,
 };
 use crate::{
-    clock::Clock,
+    clock::{AgreedClock, Clock},
     disk::{health::Disks, reserve::Reserve, volume::Volume},
     log_store::LogStore,
     membership::caught_up,
@@ -75,6 +77,8 @@ pub type Known = Box<dyn Fn() -> Option<Duration> + Send + Sync>;
 pub struct Sources {
     /// The groups that run on this node now.
     pub groups: Box<dyn Fn() -> Vec<Watched> + Send + Sync>,
+    /// The groups that it leads, each with the stamp of an entry that it would make now.
+    pub stamps: Box<dyn Fn() -> Vec<(Group, Stamp)> + Send + Sync>,
     /// Its replica of group 0.
     pub first: Group,
     /// What keeps placement from making progress.
@@ -89,7 +93,7 @@ pub struct Sources {
     pub reserve: Arc<Reserve>,
     pub disks: Arc<Disks>,
     /// Provides all timestamps here.
-    pub clock: Arc<dyn Clock>,
+    pub clock: Arc<AgreedClock>,
     /// How long this node's certificate is still valid; `None` without one.
     pub certificate_left: Known,
     /// Why its certificate files are not in force.
@@ -116,6 +120,7 @@ struct FromDisk {
     volume: Option<Volume>,
     archives: Vec<archives::Archive>,
     links: Vec<Link>,
+    wrong_dates: Option<(About, String)>,
 }
 
 /// One per node.
@@ -126,7 +131,6 @@ pub struct Monitor {
     leaders: Leaders,
     state: Mutex<(Alarms, History)>,
     unproven: Mutex<Unproven>,
-    timestamps: Timestamps,
 }
 
 impl Monitor {
@@ -139,7 +143,6 @@ impl Monitor {
             leaders: Leaders::default(),
             state: Mutex::default(),
             unproven: Mutex::default(),
-            timestamps: Timestamps::default(),
         });
         let monitor = this.clone();
         runtime::spawn(async move {
@@ -169,14 +172,14 @@ impl Monitor {
         let this = self.clone();
         let read = move || {
             let now_ms = this.sources.clock.wall_ms();
-            this.timestamps.check(&(this.sources.groups)(), now_ms);
             FromDisk {
                 volume: Volume::of(&this.sources.data_dir).ok(),
                 archives: archives::on_leader(&this.sources.first, now_ms),
                 links: this.links(),
+                wrong_dates: clocks::of_groups(&(this.sources.stamps)()),
             }
         };
-        let FromDisk { volume, archives, links } =
+        let FromDisk { volume, archives, links, wrong_dates } =
             self.sources.disks.ask(read).await.unwrap_or_default();
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
@@ -214,6 +217,10 @@ impl Monitor {
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
             archives,
+            clocks: clocks::of_node(me, &self.sources.clock)
+                .into_iter()
+                .chain(wrong_dates)
+                .collect(),
             damage: (self.sources.damage)(),
             skipping_links: links::skipped(&links),
             partial_links: links::partial(&links),

@@ -210,6 +210,8 @@ impl AdminService for Admin {
             |admin, _, request, deadline| admin.change_members(request, deadline);
         raise_level(RaiseLevelRequest) -> RaiseLevelResponse =
             |admin, caller, request, deadline| admin.raise(caller, request, deadline);
+        accept_time(AcceptTimeRequest) -> AcceptTimeResponse =
+            |admin, caller, request, deadline| admin.accept_jump(caller, request, deadline);
         plan_splits(PlanSplitsRequest) -> PlanSplitsResponse =
             |admin, caller, request, deadline| splits::plan(&admin.context, caller, request, deadline);
         split_group(SplitGroupRequest) -> SplitGroupResponse =
@@ -309,6 +311,7 @@ needs! {
     wire::AddLearnerRequest => Operate;
     wire::ChangeMembersRequest => Operate;
     wire::RaiseLevelRequest => Operate;
+    wire::AcceptTimeRequest => Operate;
     wire::PlanSplitsRequest => Operate, is_relayed;
     wire::GetPlacementRequest => Observe;
     wire::ChangePlacementRequest => Operate;

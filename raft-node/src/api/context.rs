@@ -35,6 +35,7 @@ use super::{
     rosters::Rosters,
 };
 use crate::{
+    clock::AgreedClock,
     member::NodeId,
     observe::Metrics,
     peer::facts::PeerFacts,
@@ -152,6 +153,7 @@ pub struct Context {
     pub pack_batches: bool,
     /// Access control.
     pub access: Access,
+    pub clock: Arc<AgreedClock>,
     pub metrics: Arc<Metrics>,
     /// Set if this is a stopped node that is being salvaged: what it knows about each group.
     pub salvaged: OnceLock<BTreeMap<GroupId, Salvaged>>,

@@ -158,6 +158,7 @@ fn status(
         runner,
         contact: context.contacts.of(group, view, link)?,
         notice: notice.into(),
+        keeps_ages: view.level() >= FormatLevel::SERVICE,
         diverged: view.has_diverged(link)?,
         awaits_copy: view.awaited_copy(&link.key)?.is_some_and(|due| due <= wall),
         skipped_ago_ms: view.last_skip(&link.key)?.map(|moment| view.age_at(moment, wall)),

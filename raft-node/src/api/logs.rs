@@ -55,7 +55,7 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         mirror: copy.map(|copy| copy.link.as_str().to_owned()).unwrap_or_default(),
         partial: copy.is_some_and(|copy| copy.partial),
         local_incarnation: log.mirroring.shown.map_or(0, |_| log.incarnation.0),
-        table: log.table.as_deref().map(tables::info),
+        table: log.table.as_deref().map(|table| tables::info(table, log.expiry_off)),
         attributes: attributes::to_wire(log),
         lineage: log.lineage.iter().map(ancestor).collect(),
     }

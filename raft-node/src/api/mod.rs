@@ -25,6 +25,7 @@ pub mod append_stream;
 mod assignments;
 mod attributes;
 mod cleanup;
+mod clock;
 pub mod cluster_check;
 pub mod context;
 mod copies;

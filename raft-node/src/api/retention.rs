@@ -5,7 +5,7 @@ use quorate_state_machine::{
     command::SetRetention,
     level::FormatLevel,
     retention::{OnFull, Retention},
-    types::{GroupId, Incarnation, Offset, TimestampMs},
+    types::{GroupId, Incarnation, Offset},
 };
 
 use super::{
@@ -97,7 +97,7 @@ pub(super) async fn set(
     let before = read::view(context, group, None, deadline).await?;
     let first_kept = match &retention {
         Some(retention) => {
-            before.state.first_kept(&name, retention, TimestampMs(context.access.wall_ms()))?
+            before.state.first_kept(&name, retention, context.replicas.get(group)?.stamps.now())?
         }
         None => None,
     };

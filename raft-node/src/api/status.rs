@@ -61,6 +61,7 @@ impl Admin {
             open_ports: open_ports.map(Port::wire).collect(),
             alarms: self.alarms(),
             certificate_ends_ms: self.monitor.as_ref().and_then(|c| c.certificate_ends_ms()),
+            agreed_time_ms: context.clock.agreed_ms(),
             zone: context.zone.clone(),
             scrub: Some(context.repair.findings.status()),
             placement: context.replicas.placement().as_deref().cloned(),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 use quorate_proto::v1 as wire;
 use quorate_state_machine::{
-    command::{AppendPart, DeleteRows, SetCleanup, SetTableLimits},
+    command::{AppendPart, DeleteRows, SetCleanup, SetExpiry, SetTableLimits},
     level::FormatLevel,
     limits,
     table::{ANY_ROW, KeyCondition, Limits, Row, Table},
@@ -68,7 +68,7 @@ pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {
     Ok(Limits { max_bytes: wire.max_bytes, keep_deletions_ms, default_ttl_ms, cleanup })
 }
 
-pub(super) fn info(table: &Table) -> wire::TableInfo {
+pub(super) fn info(table: &Table, expiry_off: bool) -> wire::TableInfo {
     let Table { keys, bytes, incomplete, limits, .. } = *table;
     let (max_bytes, keep_deletions_ms) = (limits.max_bytes, Some(limits.keep_deletions_ms));
     let limits = Some(wire::TableLimits {
@@ -77,7 +77,14 @@ pub(super) fn info(table: &Table) -> wire::TableInfo {
         default_ttl_ms: limits.default_ttl_ms,
         cleanup: limits.cleanup.map(cleanup::to_wire),
     });
-    wire::TableInfo { keys, bytes, limits, incomplete, keys_with_ttl: table.expiry.keys_with_ttl }
+    wire::TableInfo {
+        keys,
+        bytes,
+        limits,
+        incomplete,
+        keys_with_ttl: table.expiry.keys_with_ttl,
+        expiry_off,
+    }
 }
 
 pub(super) fn wire_row(row: Row) -> Result<wire::Row, ApiError> {
@@ -149,7 +156,13 @@ pub(super) async fn set_limits(
     let limits =
         Limits { default_ttl_ms: limits.default_ttl_ms, cleanup: None, ..limits_of(limits)? };
     let incarnation = request.incarnation.map(Incarnation);
-    let (outcome, log) = if let Some(change) = request.cleanup {
+    let (outcome, log) = if let Some(on) = request.expiry {
+        if request.cleanup.is_some() {
+            return Err(ApiError::invalid("`expiry` and `cleanup` need a request each"));
+        }
+        levels::needs(context, group, FormatLevel::SERVICE, "turning expiry on or off").await?;
+        context.execute(group, caller.asks(SetExpiry { name, on, incarnation }), deadline).await?
+    } else if let Some(change) = request.cleanup {
         let command = SetCleanup {
             name,
             policy: cleanup::from_wire(change.cleanup.unwrap_or_default())?.policy,

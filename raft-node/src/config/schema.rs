@@ -220,7 +220,7 @@ pub const KEYS: &[Key] = &[
     optional(
         "state.max_clock_jump_s",
         number(600, 315_360_000, "s"),
-        "how far this node may move a group's clock when it becomes the leader, to make up for an outage; if its wall clock is ahead, records and leases can expire that much too early",
+        "how much of an outage counts toward the ages of records, rows and leases when this node becomes the leader; if most nodes' clocks are ahead, those can expire that much too early",
     ),
     optional(
         "limits.inflight_mb",

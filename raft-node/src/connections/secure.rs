@@ -18,7 +18,7 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_tls::{
-    CertificateDer, UnixTime,
+    CertificateDer,
     renewal::{Renewal, Revocation},
     session::{self, Callers, Oldest},
     trust::Usage,
@@ -283,9 +283,13 @@ impl SecuredConnection {
         if let Some(shown) = shown {
             let accepted = witness.accepted().expect("invariant: the handshake has verified it");
             let certificate = &accepted.certificate;
-            let left = certificate.valid_for(UnixTime::now()).or_else(|| {
+            let left = certificate.valid_for(quorate_tls::clock::now()).or_else(|| {
                 self.report.expired(self.from, certificate);
-                Some(certificate.accepted_for(UnixTime::now(), self.grace()).unwrap_or_default())
+                Some(
+                    certificate
+                        .accepted_for(quorate_tls::clock::now(), self.grace())
+                        .unwrap_or_default(),
+                )
             });
             if let Some(left) = left {
                 self.until = Some(runtime::now() + left);

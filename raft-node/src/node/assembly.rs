@@ -35,7 +35,7 @@ use crate::{
         read::{Archive, ArchiveReads},
         relay::Relay,
     },
-    clock::Clock,
+    clock::{AgreedClock, Clock},
     disk::reserve::Reserve,
     layout::KnownLayout,
     log_store::GroupLog,
@@ -109,7 +109,7 @@ pub struct Settings {
     pub inflight_bytes: usize,
     /// Whether a leader packs the batches that arrive plain.
     pub pack_batches: bool,
-    /// How far this node may move a group's clock when it becomes the leader.
+    /// How much of an outage counts as age when this node becomes the leader.
     pub max_clock_jump: Duration,
     /// The level that no read goes below.
     pub read_floor: ReadLevel,
@@ -166,6 +166,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
 ) -> Result<Assembly<L>, Fatal> {
     let Seams { transport, peer_stats, clock, consensus, edge, log_of, archive, handler } = seams;
     let (me, data_dir) = (&settings.me, &settings.data_dir);
+    let clock = Arc::new(AgreedClock::new(me.node_id, clock));
     let layout = Arc::new(KnownLayout::new(me.groups));
 
     let book = Arc::new(PeerBook::open(data_dir).map_err(|e| storage("peer book", e))?);
@@ -176,6 +177,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     let NodeAddress { peer, client } = settings.address.clone();
     let host = Arc::new(HostTable::new(me.groups, peer, client));
     host.set_nodes(settings.first_members.iter().copied());
+    host.set_clock(clock.clone());
     host.builds().hold(settings.hold_format_levels);
     host.builds().set_zone(settings.zone.clone());
     host.builds().watch_disk(settings.reserve.clone());
@@ -227,10 +229,18 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     };
     let settings = &parts.settings;
     let first = parts.open(FIRST.into()).await?;
+    if first.group().members().nodes.is_empty() {
+        clock.set_voters(settings.first_members.clone());
+    }
     let shown = |id| {
         let state = salvaged.as_ref()?.get(&id).unwrap_or(first.group().state());
         let reader = first.reader.showing(id, state.clone());
-        Some(Arc::new(Replica::new(first.proposer.clone(), reader, first.contact.clone())))
+        Some(Arc::new(Replica::new(
+            first.proposer.clone(),
+            first.stamps.clone(),
+            reader,
+            first.contact.clone(),
+        )))
     };
     for state in salvaged.iter().flat_map(BTreeMap::values) {
         state.report_splits(layout.clone());
@@ -281,7 +291,8 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         origins: crate::read::origin::Origins::new(clock.clone()),
         floor: settings.read_floor,
         pack_batches: settings.pack_batches,
-        access: Access::new(settings.access.clone(), clock),
+        access: Access::new(settings.access.clone(), clock.clone()),
+        clock,
         metrics,
         receipts: Default::default(),
         rosters: Default::default(),
@@ -290,6 +301,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         salvaged: Default::default(),
     });
     if salvaged.is_none() {
+        runtime::spawn(super::clocks::compare(Arc::downgrade(&context)));
         let log = (parts.log_of)(FIRST);
         parts.consensus.spawn_watchdog(stalled::watch(Arc::downgrade(&context), log));
     }

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     api::{access, context::Context},
-    clock::Clock,
+    clock::AgreedClock,
     disk::full::is_disk_full,
     layout::KnownLayout,
     log_store::GroupLog,
@@ -50,6 +50,7 @@ use crate::{
     runtime::{self, Consensus, Edge},
     write::{
         compaction::Compactor, expiry::Expirer, proposer::Proposer, retention, splits::Finisher,
+        stamps::Stamps,
     },
 };
 
@@ -94,7 +95,7 @@ pub(super) struct Parts<L> {
     pub log_of: Box<dyn Fn(GroupId) -> L + Send + Sync>,
     pub layout: Arc<KnownLayout>,
     pub handler: fn(Arc<dyn PeerHandler>) -> Arc<dyn PeerHandler>,
-    pub clock: Arc<dyn Clock>,
+    pub clock: Arc<AgreedClock>,
     pub consensus: Consensus,
     pub edge: Edge,
     pub metrics: Arc<Metrics>,
@@ -174,10 +175,10 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let indexer =
             ReadIndexer::start(group.clone(), group.leader_lease(), metrics.clone(), edge);
         let freshness = self.freshness.add(group.clone(), indexer.clone());
-        let max_jump = settings.max_clock_jump;
-        let proposer =
-            Proposer::start(group.clone(), clock.clone(), max_jump, metrics.clone(), edge);
-        let replica = Replica::new(proposer, Reader::new(group, indexer, freshness), contact);
+        let stamps = Stamps::new(group.clone(), clock.clone(), settings.max_clock_jump);
+        let proposer = Proposer::start(group.clone(), stamps.clone(), metrics.clone(), edge);
+        let replica =
+            Replica::new(proposer, stamps, Reader::new(group, indexer, freshness), contact);
         replica.own(tasks);
         replica.own(repairer);
         Ok(Arc::new(replica))
@@ -337,13 +338,13 @@ impl<L: RaftLog + LogSize> Groups<L> {
 
     /// Starts the tasks that propose commands of their own while the replica leads.
     fn start_proposing(&self, replica: &Replica) {
-        let (Parts { clock, edge, metrics, .. }, context) = (&self.parts, &self.context);
+        let (Parts { edge, metrics, .. }, context) = (&self.parts, &self.context);
         let (group, proposer, admission) = (replica.group(), &replica.proposer, &context.admission);
         let retention = retention::run(
             group.clone(),
             proposer.clone(),
             admission.clone(),
-            clock.clone(),
+            replica.stamps.clone(),
             metrics.clone(),
         );
         let compactor = Compactor {
@@ -351,14 +352,14 @@ impl<L: RaftLog + LogSize> Groups<L> {
             proposer: proposer.clone(),
             admission: admission.clone(),
             disk: context.disk.clone(),
-            clock: clock.clone(),
+            stamps: replica.stamps.clone(),
         };
         let expirer = Expirer {
             group: group.clone(),
             proposer: proposer.clone(),
             admission: admission.clone(),
             disk: context.disk.clone(),
-            clock: clock.clone(),
+            stamps: replica.stamps.clone(),
             metrics: metrics.clone(),
         };
         let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());

@@ -15,6 +15,7 @@ use crate::{
         links::{self, Link},
     },
     api::context::Context,
+    clock::Agreement,
     log_store::{LogStore, SYNC_BUCKETS_US},
     observe::metrics::{Collect, HistogramSample, Name, Scrape},
     peer::stats::PeerStats,
@@ -55,6 +56,9 @@ impl Collect for NodeVitals {
         scrape.set(Name::ReadForwardInFlight, &[], forward.in_flight() as u64);
         scrape.set(Name::ReadForwardLimit, &[], MAX_FORWARDED as u64);
         scrape.set(Name::ReadForwardOpen, &[], u64::from(forward.is_open()));
+        if let Agreement::Agreed { correction_ms } = self.context.clock.agreement() {
+            scrape.set(Name::ClockError, &[], Duration::from_millis(correction_ms.unsigned_abs()));
+        }
         cursors(&self.context, scrape);
         tables(&self.context, scrape);
         exposures(&self.context, scrape);

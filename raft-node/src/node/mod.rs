@@ -22,6 +22,7 @@
 mod arrival;
 pub mod assembly;
 mod bootstrap;
+mod clocks;
 mod compare;
 mod damage;
 mod dead_leaders;

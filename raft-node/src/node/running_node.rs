@@ -36,7 +36,7 @@ use crate::{
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
     placement::PlacementSettings,
-    raft::{compaction::Rule, group::Group, open_snapshot, settings::Timing},
+    raft::{compaction::Rule, group::{Group, Role}, open_snapshot, settings::Timing},
     repair::node_files::NodeFiles,
     runtime::{self, Consensus, Edge},
 };
@@ -214,6 +214,14 @@ fn watch(
                     .collect()
             }
         }),
+        stamps: Box::new({
+            let replicas = context.replicas.clone();
+            move || {
+                let mut led = replicas.local();
+                led.retain(|replica| replica.group().role() == Role::Leader);
+                led.iter().map(|replica| (replica.group().clone(), replica.stamps.now())).collect()
+            }
+        }),
         first: context.replicas.first().group().clone(),
         placement_trouble: Box::new({
             let placement = context.placement.clone();
@@ -238,7 +246,7 @@ fn watch(
         data_dir: config.data_dir.clone(),
         reserve: context.disk.reserve.clone(),
         disks: context.disk.builds.disks.clone(),
-        clock: Arc::new(SystemClock),
+        clock: context.clock.clone(),
         refused_files: Box::new({
             let security = security.clone();
             move || security.refused_files()

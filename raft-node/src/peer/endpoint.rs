@@ -110,6 +110,7 @@ impl PeerEndpoint {
             start: start_frame(shared.me.start()),
             whereabouts: self.whereabouts(),
             build: shared.host.builds().frame(),
+            wall_ms: shared.host.clock().map(|clock| clock.own_ms()),
         })
     }
 

@@ -66,9 +66,14 @@ impl PeerFacts {
 
     /// Exchanges a Hello with one member, and returns whether it has answered.
     pub async fn answers(&self, group: &Group, node_id: NodeId) -> bool {
+        self.answers_within(group, node_id, ANSWER_WITHIN).await
+    }
+
+    /// The same with another timeout.
+    pub async fn answers_within(&self, group: &Group, node_id: NodeId, timeout: Duration) -> bool {
         let Some(member) = group.members().nodes.remove(&node_id) else { return false };
         let to = PeerAddress { node_id, address: member.address.peer };
-        if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
+        if let Err(error) = self.client.hello(&to, timeout).await {
             tracing::debug!(peer = node_id, %error, "a member did not answer");
             return false;
         }

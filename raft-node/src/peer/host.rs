@@ -14,7 +14,10 @@ use quorate_state_machine::{store::ReadView, types::GroupId};
 use tokio::sync::broadcast;
 
 use super::{builds::Builds, handler::PeerHandler, hang_up::HangUp};
-use crate::member::{NodeId, ReplicaId};
+use crate::{
+    clock::AgreedClock,
+    member::{NodeId, ReplicaId},
+};
 
 /// How many hang-ups may wait to be investigated.
 const HANG_UPS: usize = 64;
@@ -38,6 +41,8 @@ pub struct HostTable {
     /// The first members, as configured.
     nodes: RwLock<Vec<NodeId>>,
     builds: Arc<Builds>,
+    /// Gives Hellos this node's time, and takes that of their answers.
+    clock: OnceLock<Arc<AgreedClock>>,
     /// Looks up whether a node was removed, once the groups are running.
     removed: OnceLock<Box<Removed>>,
     /// Looks up a node's peer addresses in the members lists.
@@ -62,6 +67,7 @@ impl HostTable {
         let (fresh, nodes, groups) = Default::default();
         let (builds, removed, addresses) = (Arc::default(), OnceLock::new(), OnceLock::new());
         Self {
+            clock: OnceLock::new(),
             client_address,
             peer_address,
             fresh,
@@ -76,6 +82,18 @@ impl HostTable {
             verifier: OnceLock::new(),
             hang_ups: broadcast::Sender::new(HANG_UPS),
         }
+    }
+
+    /// Compares clocks in all Hellos from now on.
+    ///
+    /// # Panics
+    /// On the second call.
+    pub fn set_clock(&self, clock: Arc<AgreedClock>) {
+        assert!(self.clock.set(clock).is_ok(), "invariant: a node has one clock");
+    }
+
+    pub(super) fn clock(&self) -> Option<&AgreedClock> {
+        self.clock.get().map(Arc::as_ref)
     }
 
     /// The builds of this node and its peers.

@@ -383,6 +383,7 @@ mod tests {
             copying: None,
             mirroring: Default::default(),
             table: None,
+            expiry_off: false,
             attributes_version: 0,
             lineage: Default::default(),
             attributes: None,

@@ -7,17 +7,16 @@ use quorate_state_machine::{
     command::{Command, Compact},
     level::FormatLevel,
     outcome::Accepted,
-    types::{Incarnation, TimestampMs},
+    types::Incarnation,
     view::ViewError,
 };
 
 use super::{
     admission::{Admission, DiskAdmission},
     proposer::Proposer,
-    retention::Pace,
+    stamps::Stamps,
 };
 use crate::{
-    clock::Clock,
     raft::group::{Group, Role},
     runtime,
 };
@@ -37,15 +36,14 @@ pub struct Compactor {
     pub proposer: Proposer,
     pub admission: Admission,
     pub disk: DiskAdmission,
-    pub clock: Arc<dyn Clock>,
+    pub stamps: Arc<Stamps>,
 }
 
 impl Compactor {
     /// Runs until the group's core stops.
     pub async fn run(self) {
-        let mut pace = Pace::new(self.group.term(), TimestampMs(0), self.clock.boot());
         while self.group.vitals().stopped.is_none() {
-            let mut due = self.due(&mut pace).await.unwrap_or_else(|error| {
+            let mut due = self.due().await.unwrap_or_else(|error| {
                 tracing::error!(group = self.group.id.0, %error, "can't read which tables are due");
                 Vec::new()
             });
@@ -62,14 +60,13 @@ impl Compactor {
         }
     }
 
-    async fn due(&self, pace: &mut Pace) -> Result<Vec<Incarnation>, ViewError> {
+    async fn due(&self) -> Result<Vec<Incarnation>, ViewError> {
         if self.group.role() != Role::Leader || self.group.state().level() < FormatLevel::SAFEGUARDS
         {
             return Ok(Vec::new());
         }
         let view = self.group.view()?;
-        let Some(now) = view.clock() else { return Ok(Vec::new()) };
-        let until = pace.until((self.group.term(), now), self.clock.boot(), self.clock.wall_ms());
+        let until = self.stamps.date(&view);
         runtime::blocking(move || view.due_for_compaction(until)).await
     }
 

@@ -7,17 +7,16 @@ use quorate_state_machine::{
     command::{Command, ExpireRows},
     limits::REMOVAL_KEY_BYTES,
     outcome::Accepted,
-    types::{LogName, TimestampMs},
+    types::LogName,
     view::ViewError,
 };
 
 use super::{
     admission::{Admission, DiskAdmission},
     proposer::Proposer,
-    retention::Pace,
+    stamps::Stamps,
 };
 use crate::{
-    clock::Clock,
     observe::{Metrics, metrics::Name},
     raft::group::{Group, Role},
     runtime,
@@ -38,16 +37,15 @@ pub struct Expirer {
     pub proposer: Proposer,
     pub admission: Admission,
     pub disk: DiskAdmission,
-    pub clock: Arc<dyn Clock>,
+    pub stamps: Arc<Stamps>,
     pub metrics: Arc<Metrics>,
 }
 
 impl Expirer {
     /// Runs until the group's core stops.
     pub async fn run(self) {
-        let mut pace = Pace::new(self.group.term(), TimestampMs(0), self.clock.boot());
         while self.group.vitals().stopped.is_none() {
-            let due = self.due(&mut pace).await.unwrap_or_else(|error| {
+            let due = self.due().await.unwrap_or_else(|error| {
                 tracing::error!(group = self.group.id.0, %error, "can't read which tables are due");
                 Vec::new()
             });
@@ -61,17 +59,13 @@ impl Expirer {
         }
     }
 
-    async fn due(&self, pace: &mut Pace) -> Result<Vec<LogName>, ViewError> {
+    async fn due(&self) -> Result<Vec<LogName>, ViewError> {
         if self.group.role() != Role::Leader {
             return Ok(Vec::new());
         }
         let view = self.group.view()?;
-        let Some(now) = view.clock() else { return Ok(Vec::new()) };
-        let wall_ms = self.clock.wall_ms();
-        let paced = pace.until((self.group.term(), now), self.clock.boot(), wall_ms);
-        // The pace counts from this pass, but the clock may have moved just after the previous one.
-        let until = TimestampMs(paced.0.saturating_add(EVERY.as_millis() as u64).min(wall_ms));
-        let due = runtime::blocking(move || view.tables_due(until.max(now), PASS)).await?;
+        let until = self.stamps.date(&view);
+        let due = runtime::blocking(move || view.tables_due(until, PASS)).await?;
         Ok(due.into_iter().map(|(_, name, _)| name).collect())
     }
 

@@ -259,15 +259,15 @@ mod tests {
     fn a_group_rises_no_higher_than_every_member_supports() {
         type Case<'a> = (u32, &'a [Option<(u32, u32)>], (u32, u32), &'a str);
         let table: [Case<'_>; 7] = [
-            (1, &[Some((14, 14)), Some((14, 14))], (14, 14), ""),
-            (1, &[Some((14, 14)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
-            (1, &[Some((14, 14)), None], (1, 1), "node 2 does not answer"),
-            (1, &[Some((14, 1)), Some((14, 14))], (14, 1), "node 1 runs 0.14.0 with upgrade.hold"),
+            (1, &[Some((15, 15)), Some((15, 15))], (15, 15), ""),
+            (1, &[Some((15, 15)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
+            (1, &[Some((15, 15)), None], (1, 1), "node 2 does not answer"),
+            (1, &[Some((15, 1)), Some((15, 15))], (15, 1), "node 1 runs 0.15.0 with upgrade.hold"),
             // A node of a later release waits for this one.
-            (1, &[Some((15, 15)), Some((14, 14))], (14, 14), ""),
+            (1, &[Some((16, 16)), Some((15, 15))], (15, 15), ""),
             // At the highest level of this build nothing is held back, and no level falls.
-            (14, &[Some((14, 14)), None], (14, 14), ""),
-            (14, &[Some((14, 14)), Some((1, 1))], (14, 14), ""),
+            (15, &[Some((15, 15)), None], (15, 15), ""),
+            (15, &[Some((15, 15)), Some((1, 1))], (15, 15), ""),
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();

@@ -2,7 +2,7 @@
 //!
 //! - `admission`: limits the bytes of commands in flight, and refuses appends while disks are full.
 //! - `proposer`: merges waiting commands into Raft entries.
-//! - `tenure`: how far a leader's entries may move the group's clock.
+//! - `stamps`: what a leader's entries say about the time; `outage`: what only lower format levels need for that.
 //! - `levels`: raises a group's format level once all its members support the new format.
 //! - `compaction`: proposes the steps that build and remove the rows of compacted topics.
 //! - `expiry`: proposes the deletion of rows whose time to live has passed.
@@ -14,7 +14,8 @@ pub mod admission;
 pub mod compaction;
 pub mod expiry;
 pub mod levels;
+mod outage;
 pub mod proposer;
 pub mod retention;
 pub mod splits;
-mod tenure;
+pub mod stamps;

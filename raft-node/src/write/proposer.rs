@@ -17,16 +17,13 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use quorate_state_machine::{
     command::Command,
     entry::EntryBuilder,
-    level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, TARGET_ENTRY_BYTES},
     outcome::Outcome,
-    types::TimestampMs,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::{admission::Permit, tenure::InTerm};
+use super::{admission::Permit, stamps::Stamps};
 use crate::{
-    clock::Clock,
     observe::Metrics,
     raft::group::{Group, WriteFailure},
     runtime::{self, Edge},
@@ -70,15 +67,9 @@ pub struct Proposer {
 impl Proposer {
     /// Starts the task. It ends when the last handle is dropped.
     #[must_use]
-    pub fn start(
-        group: Group,
-        clock: Arc<dyn Clock>,
-        max_clock_jump: Duration,
-        metrics: Arc<Metrics>,
-        edge: &Edge,
-    ) -> Self {
+    pub fn start(group: Group, stamps: Arc<Stamps>, metrics: Arc<Metrics>, edge: &Edge) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
-        edge.spawn(run(group, clock, max_clock_jump, metrics, edge.clone(), waiting));
+        edge.spawn(run(group, stamps, metrics, edge.clone(), waiting));
         Self { queue }
     }
 
@@ -105,8 +96,7 @@ impl Proposer {
 
 async fn run(
     group: Group,
-    clock: Arc<dyn Clock>,
-    max_clock_jump: Duration,
+    stamps: Arc<Stamps>,
     metrics: Arc<Metrics>,
     edge: Edge,
     mut waiting: mpsc::UnboundedReceiver<Waiting>,
@@ -114,14 +104,13 @@ async fn run(
     let in_flight = Arc::new(Semaphore::new(MAX_ENTRIES_IN_FLIGHT));
     // Taken from the queue, and not in an entry yet.
     let mut taken: VecDeque<Waiting> = VecDeque::new();
-    let mut in_term = InTerm::now(&group, &*clock, max_clock_jump);
     loop {
         if taken.is_empty() {
             match runtime::timeout(TERM_CHECK, waiting.recv()).await {
                 Ok(Some(first)) => taken.push_back(first),
                 Ok(None) => return,
                 Err(_) => {
-                    in_term.check(&group, &*clock);
+                    stamps.check_term();
                     continue;
                 }
             }
@@ -130,13 +119,10 @@ async fn run(
         // The entry grows while this waits, because the queue is drained afterwards.
         let slot = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
         group.suspicion().hold().await;
-        in_term.wait_for_state(&group, &*clock).await;
+        stamps.prepare().await;
         runtime::gather(|| waiting.len()).await;
-        let tenure = in_term.tenure(&group, &*clock);
-        let mut entry = match group.state().level() >= FormatLevel::PRODUCERS {
-            true => EntryBuilder::with_tenure(tenure),
-            false => EntryBuilder::new(),
-        };
+        let stamp = stamps.now();
+        let mut entry = EntryBuilder::for_stamp(stamp);
         let (mut packed, mut bytes) = (Vec::new(), entry.len());
         while bytes < TARGET_ENTRY_BYTES
             && packed.len() < MAX_COMMANDS
@@ -157,7 +143,7 @@ async fn run(
             callers.push((answer, permit));
         }
         metrics.entry_proposed(group.id, callers.len(), entry.len());
-        let bytes = entry.finish(TimestampMs(clock.wall_ms()));
+        let bytes = entry.finish(stamp.time);
         let edge = edge.clone();
         let proposed = group
             .propose(bytes, move |result| {

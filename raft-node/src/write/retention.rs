@@ -10,12 +10,11 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
-    clock::GRANT_MS,
+    clock::Stamp,
     command::{Command, Retain},
     level::FormatLevel,
     outcome::Accepted,
-    planted,
-    types::{Incarnation, LogName, Term, TimestampMs},
+    types::{Incarnation, LogName, TimestampMs},
     view::ViewError,
 };
 use tokio::sync::oneshot;
@@ -23,9 +22,9 @@ use tokio::sync::oneshot;
 use super::{
     admission::Admission,
     proposer::{Answer, Proposer},
+    stamps::Stamps,
 };
 use crate::{
-    clock::{BootInstant, Clock},
     observe::{Metrics, metrics::Name},
     raft::group::{Group, Role},
     runtime,
@@ -56,60 +55,20 @@ const _: () = assert!(STEP.as_millis() * (STEPS as u128) < EVERY.as_millis());
 /// A row of the list.
 type Due = (TimestampMs, LogName, Incarnation);
 
-/// How far the group's clock can have advanced. It follows the wall clock, but never runs much faster than
-/// time passes. If the wall clock is ahead, a log is not due although it seems to be, and would be proposed
-/// again and again.
-pub(super) struct Pace {
-    term: Term,
-    /// The group's clock when it moved last, as far as this node has seen.
-    clock: TimestampMs,
-    since: BootInstant,
-    /// It has moved in this term. The first entry of a leader may move it further.
-    moved: bool,
-}
-
-impl Pace {
-    pub(super) fn new(term: Term, clock: TimestampMs, now: BootInstant) -> Self {
-        Self { term, clock, since: now, moved: false }
-    }
-
-    /// The time up to which logs may be due.
-    pub(super) fn until(
-        &mut self,
-        (term, clock): (Term, TimestampMs),
-        now: BootInstant,
-        wall_ms: u64,
-    ) -> TimestampMs {
-        if term != self.term {
-            *self = Self::new(term, clock, now);
-        } else if clock != self.clock {
-            *self = Self { clock, since: now, moved: true, ..*self };
-        }
-        if planted::is("age_by_wall_clock") {
-            return TimestampMs(wall_ms);
-        }
-        let passed_ms = now.since(self.since).as_millis() as u64;
-        let grant_ms = if self.moved { 0 } else { GRANT_MS };
-        let most = clock.0.saturating_add(passed_ms + passed_ms / 10).saturating_add(grant_ms);
-        TimestampMs(wall_ms.min(most))
-    }
-}
-
 /// Enforces the group's retention until its core stops.
 pub async fn run(
     group: Group,
     proposer: Proposer,
     admission: Admission,
-    clock: Arc<dyn Clock>,
+    stamps: Arc<Stamps>,
     metrics: Arc<Metrics>,
 ) {
-    let mut pace = Pace::new(group.term(), TimestampMs(0), clock.boot());
     // Busy logs are due again at once, and are listed before all others. So each pass goes to the end of the list.
     let mut after = None;
     while group.vitals().stopped.is_none() {
         let leads = group.role() == Role::Leader && group.state().level() >= FormatLevel::RETENTION;
         let due = match leads {
-            true => due(&group, after, &mut pace, &*clock).await,
+            true => due(&group, after, &stamps).await,
             false => Ok(Vec::new()),
         };
         let due = due.unwrap_or_else(|error| {
@@ -117,7 +76,7 @@ pub async fn run(
             Vec::new()
         });
         after = due.get(PAGE - 1).map(|(at, _, log)| (*at, *log));
-        let portions = carry_out(&group, &due, (&proposer, &admission), &*clock, &metrics);
+        let portions = carry_out(&group, &due, (&proposer, &admission), &stamps, &metrics);
         match after {
             Some(_) => portions.await,
             None => tokio::join!(portions, runtime::next_beat(EVERY)).0,
@@ -126,7 +85,7 @@ pub async fn run(
 }
 
 /// Brings the oldest batches of these logs into memory.
-async fn read_ahead(group: &Group, logs: &[Due], wall: TimestampMs) {
+async fn read_ahead(group: &Group, logs: &[Due], stamp: Stamp) {
     let store = group.store();
     let logs: Vec<Due> =
         logs.iter().filter(|(.., log)| !store.knows_oldest(*log)).cloned().collect();
@@ -137,7 +96,7 @@ async fn read_ahead(group: &Group, logs: &[Due], wall: TimestampMs) {
         let view = store.view()?;
         logs.iter().try_for_each::<_, Result<(), ViewError>>(|(_, name, _)| {
             match view.log(name)?.and_then(|log| log.retention) {
-                Some(retention) => view.first_kept(name, &retention, wall).map(drop),
+                Some(retention) => view.first_kept(name, &retention, stamp).map(drop),
                 None => Ok(()),
             }
         })
@@ -152,7 +111,7 @@ async fn carry_out(
     group: &Group,
     mut logs: &[Due],
     (proposer, admission): (&Proposer, &Admission),
-    clock: &dyn Clock,
+    stamps: &Stamps,
     metrics: &Metrics,
 ) {
     let count = async |answer: oneshot::Receiver<Answer>| {
@@ -167,7 +126,7 @@ async fn carry_out(
     let mut answers = VecDeque::new();
     while !logs.is_empty() && group.role() == Role::Leader {
         let (began, some) = (runtime::now(), &logs[..portion.min(logs.len())]);
-        read_ahead(group, some, TimestampMs(clock.wall_ms())).await;
+        read_ahead(group, some, stamps.now()).await;
         for answer in answers.drain(..(answers.len() + some.len()).saturating_sub(ON_THEIR_WAY)) {
             count(answer).await;
         }
@@ -188,36 +147,9 @@ async fn carry_out(
 async fn due(
     group: &Group,
     after: Option<(TimestampMs, Incarnation)>,
-    pace: &mut Pace,
-    clock: &dyn Clock,
+    stamps: &Stamps,
 ) -> Result<Vec<Due>, ViewError> {
     let view = group.view()?;
-    let Some(now) = view.clock() else { return Ok(Vec::new()) };
-    let until = pace.until((group.term(), now), clock.boot(), clock.wall_ms());
+    let until = stamps.date(&view);
     runtime::blocking(move || view.due(after, until, PAGE)).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::clock::ManualClock;
-
-    #[test]
-    fn a_wall_clock_that_is_ahead_makes_nothing_due() {
-        let clock = ManualClock::default();
-        let year = 365 * 86_400_000;
-        let at = |term, ms| (Term(term), TimestampMs(ms));
-        let mut pace = Pace::new(Term(1), TimestampMs(1000), clock.boot());
-        assert_eq!(pace.until(at(1, 1000), clock.boot(), 1500).0, 1500);
-        assert_eq!(pace.until(at(1, 1000), clock.boot(), year).0, 1000 + GRANT_MS);
-        assert_eq!(
-            pace.until(at(1, 2000), clock.boot(), year).0,
-            2000,
-            "it has moved in this term"
-        );
-        clock.advance(Duration::from_secs(100));
-        assert_eq!(pace.until(at(1, 2000), clock.boot(), year).0, 112_000);
-        assert_eq!(pace.until(at(1, 2000), clock.boot(), 90_000).0, 90_000);
-        assert_eq!(pace.until(at(2, 2000), clock.boot(), year).0, 2000 + GRANT_MS);
-    }
 }

@@ -9,6 +9,7 @@
 //! | [`listing`] | the logs of the groups that are available |
 //! | [`access`] | changing principals, and copying them between clusters |
 //! | [`findings`] | the report of a drill |
+//! | [`overdue`] | what would expire at once by its dates |
 //! | [`input`] | from bytes to batches of records |
 //! | [`output`] | tables, records, units, the progress bar |
 //! | [`views`] | logs, retention and cursors as JSON |
@@ -33,6 +34,7 @@ pub mod local_config;
 pub mod options;
 pub mod other_sites;
 pub mod output;
+pub mod overdue;
 pub mod profile;
 pub mod sdk;
 pub mod service;

@@ -9,7 +9,7 @@ use crate::{
     level::FormatLevel,
     outcome::Refused,
     planted,
-    types::{LogName, Offset, TimestampMs},
+    types::{LogName, Offset},
     view::{View, ViewError},
 };
 
@@ -135,8 +135,7 @@ pub(crate) fn check_trim<V: View>(
         return Ok(None);
     }
     let newest = session.batch_at(&log, Offset(before.0 - 1))?;
-    let kept_until = |at: TimestampMs| at.0.saturating_add(AUDIT_KEPT_MS);
     Ok(newest
-        .filter(|batch| kept_until(batch.timestamp) > session.group.clock.now().0)
+        .filter(|batch| session.group.age_ms(batch.timestamp) < AUDIT_KEPT_MS)
         .map(|_| Refused::Protected { log: owned(name), why: "records of the last 90 days stay" }))
 }

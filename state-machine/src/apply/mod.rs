@@ -85,7 +85,7 @@ fn entry<V: View>(
         match parse(session, payload)? {
             Ok(entry) => {
                 outcomes.reserve_exact(entry.len());
-                session.advance_clocks(item.at.term, entry.timestamp(), entry.tenure());
+                session.advance_clocks(item.at.term, entry.stamp());
                 session.fold(&entry.timestamp().0.to_le_bytes());
                 for (position, content) in entry.contents().enumerate() {
                     let held = may_hold(session, Form::Command, content)?;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::{
     Malformed,
     access::{AccessMeta, Principal, PrincipalName},
-    clock::Tenure,
+    clock::Stamp,
     codec::owned,
     digest, history,
     keys::{self, BATCH, BatchKey, CHUNK, CURSOR, EXPIRY, HOLD, Key, PRODUCER},
@@ -112,18 +112,17 @@ impl<'v, V: View> Session<'v, V> {
     }
 
     /// Moves the group's clocks on to those of an entry.
-    pub(crate) fn advance_clocks(
-        &mut self,
-        term: Term,
-        timestamp: TimestampMs,
-        tenure: Option<Tenure>,
-    ) {
+    pub(crate) fn advance_clocks(&mut self, term: Term, stamp: Stamp) {
+        let timestamp = stamp.time;
         self.wall = timestamp;
         self.group.log_time = self.group.log_time.max(timestamp);
         if self.has(FormatLevel::PRODUCERS) {
             let elected = self.group.clock.term() != term;
             let before = self.group.clock.now();
-            let step = self.group.clock.follow(term, timestamp, tenure);
+            let step = self.group.clock.advance(self.group.level, term, stamp);
+            if self.has(FormatLevel::SERVICE) {
+                self.clock_moved(step.skipped_ms);
+            }
             if elected && self.group.clock.term() == term && self.has(FormatLevel::SAFEGUARDS) {
                 history::mark_term(self, timestamp);
             }
@@ -137,6 +136,14 @@ impl<'v, V: View> Session<'v, V> {
                 }
             }
         }
+    }
+
+    /// Follows a move of the clock, whose last `skipped_ms` count in no age.
+    pub(crate) fn clock_moved(&mut self, skipped_ms: u64) {
+        assert!(self.has(FormatLevel::SERVICE), "lower levels store no skips");
+        let now = self.group.clock.now();
+        self.group.log_time = now;
+        self.group.skips.note(now, skipped_ms);
     }
 
     /// The time that leases run on.
@@ -509,13 +516,16 @@ impl<V> Session<'_, V> {
         }
         if self.has(FormatLevel::PRODUCERS) {
             self.fold(&self.group.level.0.to_le_bytes());
-            self.group.clock.encode_to(&mut self.folded);
+            self.group.clock.encode_to(self.group.level, &mut self.folded);
         }
         if self.has(FormatLevel::CURSORS) {
             self.fold(&self.group.led_ms.to_le_bytes());
         }
         if self.has(FormatLevel::LOSSES) {
             self.group.gains.encode_to(&mut self.folded);
+        }
+        if self.has(FormatLevel::SERVICE) {
+            self.group.skips.encode_to(&mut self.folded);
         }
         if let Some(share) = &self.group.share {
             share.encode_to(&mut self.folded);

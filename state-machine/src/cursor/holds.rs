@@ -102,6 +102,11 @@ pub(crate) fn held<V: View>(
             None => names.remove(key.as_slice()),
         };
     }
+    // A hold on a copy waits for a reader at this site, so this site's outages are those that don't count.
+    let ages = match log.mirroring.copy {
+        Some(_) => session.group.ages(),
+        None => session.group.ages_in(&log.aging),
+    };
     let mut kept: Option<Offset> = None;
     for key in names {
         let name = keys::parse_cursor(&key).map_err(ViewError::damaged("a cursor that keeps"))?;
@@ -125,7 +130,7 @@ pub(crate) fn held<V: View>(
             limits.max_bytes = own.max_bytes.map(|max| max / 2).into_iter().chain(max_bytes).min();
             limits.max_records = own.max_records.map(|max| max / 2);
         }
-        let allowed = limits.first_kept(log, (now, &session.group.gains), &batch)?;
+        let allowed = limits.first_kept(log, (now, ages), &batch)?;
         // Limits always spare the newest batch, which alone may exceed them.
         if own.is_some() && allowed < log.next_offset {
             let bytes = log.counted_bytes_from(&batch(allowed)?);

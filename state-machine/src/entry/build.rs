@@ -3,7 +3,12 @@
 use bytes::Bytes;
 
 use super::{HEADER_BYTES, version};
-use crate::{clock::Tenure, command::Command, limits::MAX_ENTRY_COMMANDS, types::TimestampMs};
+use crate::{
+    clock::{Stamp, Tenure},
+    command::Command,
+    limits::MAX_ENTRY_COMMANDS,
+    types::TimestampMs,
+};
 
 /// Packs commands into an entry. This is the only copy of a batch's bytes.
 #[derive(Debug)]
@@ -35,6 +40,22 @@ impl EntryBuilder {
         this.out[0] = version::TENURE;
         this.out.extend_from_slice(&tenure.term.0.to_le_bytes());
         this.out.extend_from_slice(&tenure.ms.to_le_bytes());
+        this
+    }
+
+    /// An entry without commands, in the lowest version that can carry `stamp`. Its time goes to
+    /// [`Self::finish`].
+    ///
+    /// # Panics
+    /// If the stamp has an agreed time, but no tenure.
+    #[must_use]
+    pub fn for_stamp(stamp: Stamp) -> Self {
+        let mut this = stamp.tenure.map_or_else(Self::new, Self::with_tenure);
+        if let Some(trust) = stamp.trust {
+            assert!(stamp.tenure.is_some(), "an agreed time comes with a tenure");
+            this.out[0] = version::AGREED;
+            this.out.extend_from_slice(&trust.grant_ms.to_le_bytes());
+        }
         this
     }
 

@@ -1,8 +1,9 @@
 //! The bytes of a Raft entry: many commands, one timestamp, and every batch as the client sent it.
 //!
 //! ```text
-//! entry   = version u8 | timestamp_ms u64 | commands u16 | [leader] | command...
-//! leader  = term u64 | tenure_ms u64                          (version 2)
+//! entry   = version u8 | timestamp_ms u64 | commands u16 | [leader] | [agreed] | command...
+//! leader  = term u64 | tenure_ms u64                          (versions 2 and 3)
+//! agreed  = grant_ms u64                                      (version 3)
 //! command = length u32 | kind u8 | content
 //! append  = parts u8 | { name length u8 | name | part length u32 | part }...
 //! part    = header (conditions, count, checksums) | serialized RecordBatch
@@ -34,6 +35,8 @@ mod version {
     pub const FIRST: u8 = 1;
     /// With the leader's tenure.
     pub const TENURE: u8 = 2;
+    /// With the tenure, and a timestamp on which a majority of the nodes agree.
+    pub const AGREED: u8 = 3;
 }
 
 /// Bytes before the first command of an entry of the first version.
@@ -42,8 +45,11 @@ const HEADER_BYTES: usize = 1 + 8 + 2;
 /// Bytes that the second version adds to them.
 const TENURE_BYTES: usize = 8 + 8;
 
+/// Bytes that the third version adds to those.
+const TRUST_BYTES: usize = 8;
+
 /// Most bytes of an entry that carries one append, excluding its parts.
-pub const ENTRY_OVERHEAD: usize = HEADER_BYTES + TENURE_BYTES + 4 + 1 + 1;
+pub const ENTRY_OVERHEAD: usize = HEADER_BYTES + TENURE_BYTES + TRUST_BYTES + 4 + 1 + 1;
 
 /// Most bytes that a part of an append takes in an entry in addition to its batch.
 pub const MAX_PART_OVERHEAD: usize =

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{HEADER_BYTES, TENURE_BYTES, version};
+use super::version;
 use crate::{
-    clock::Tenure,
+    clock::{Stamp, Tenure, Trust},
     codec::{Input, Malformed},
     command::{APPEND, Append, CommandView, RETAIN, inner},
     split::commands::DIVIDE,
@@ -27,8 +27,9 @@ pub enum EntryError {
 #[derive(Clone, Debug)]
 pub struct EntryView {
     bytes: Bytes,
-    timestamp: TimestampMs,
-    tenure: Option<Tenure>,
+    stamp: Stamp,
+    /// Where the first command begins.
+    header_bytes: usize,
     commands: u16,
 }
 
@@ -39,35 +40,50 @@ impl EntryView {
     /// [`EntryError`], the same on every replica.
     pub fn parse(entry: &Bytes) -> Result<Self, EntryError> {
         let mut input = Input(entry);
-        let has_tenure = match input.u8()? {
-            version::FIRST => false,
-            version::TENURE => true,
+        let version = match input.u8()? {
+            known @ version::FIRST..=version::AGREED => known,
             other => return Err(EntryError::Version(other)),
         };
-        let timestamp = TimestampMs(input.u64()?);
+        let time = TimestampMs(input.u64()?);
         let commands = input.u16()?;
-        let tenure = match has_tenure {
+        let tenure = match version >= version::TENURE {
             true => Some(Tenure { term: Term(input.u64()?), ms: input.u64()? }),
             false => None,
         };
+        let trust = match version >= version::AGREED {
+            true => Some(Trust { grant_ms: input.u64()? }),
+            false => None,
+        };
+        let header_bytes = entry.len() - input.0.len();
         for _ in 0..commands {
             let length = input.u32()?;
             input.bytes(usize::try_from(length).map_err(|_| Malformed("too few bytes"))?)?;
         }
         input.end()?;
-        Ok(Self { bytes: entry.clone(), timestamp, tenure, commands })
+        Ok(Self {
+            bytes: entry.clone(),
+            stamp: Stamp { time, tenure, trust },
+            header_bytes,
+            commands,
+        })
+    }
+
+    /// Everything that it says about the time.
+    #[must_use]
+    pub fn stamp(&self) -> Stamp {
+        self.stamp
     }
 
     /// How long the leader had led when it made the entry; `None` in the first version.
     #[must_use]
     pub fn tenure(&self) -> Option<Tenure> {
-        self.tenure
+        self.stamp.tenure
     }
 
     /// The leader's clock when it made the entry.
     #[must_use]
     pub fn timestamp(&self) -> TimestampMs {
-        self.timestamp
+        self.stamp.time
     }
 
     /// Number of commands.
@@ -121,8 +137,7 @@ impl EntryView {
 
     /// The commands' bytes (kind and content), in order.
     pub(crate) fn contents(&self) -> Contents<'_> {
-        let more = if self.tenure.is_some() { TENURE_BYTES } else { 0 };
-        Contents(&self.bytes[HEADER_BYTES + more..])
+        Contents(&self.bytes[self.header_bytes..])
     }
 
     /// Decodes one of [`Self::contents`].

@@ -10,7 +10,7 @@ use crate::{
     limits::MAX_VERSION_BYTES,
     outcome::Accepted,
     split::ties,
-    types::LogIndex,
+    types::{LogIndex, TimestampMs},
     view::View,
 };
 
@@ -18,6 +18,7 @@ const MARK: u8 = 6;
 /// Groups of the first level apply it too: it is how they leave that level.
 pub(crate) const RAISE: u8 = 8;
 const SEAL: u8 = 23;
+const ACCEPT_TIME: u8 = 66;
 
 /// Records the digests at this log index, for comparison between replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +132,10 @@ impl Replicated for RaiseLevel {
             // Neither this entry nor those in flight have a tenure. At lower levels, released nodes may apply
             // this entry too, and must get the same state.
             let term = if level >= FormatLevel::SEALS { UNSETTLED } else { context.at.term };
-            group.clock = GroupClock::starting(group.log_time, term);
+            // A new group has dated nothing, so an earlier leader's wrong clock can be forgotten.
+            let is_new = level >= FormatLevel::SERVICE && group.logs == 0;
+            let start = if is_new { session.wall } else { group.log_time };
+            group.clock = GroupClock::starting(start, term);
         }
         if level > group.level {
             (group.level, group.version) = (level, version.to_owned());
@@ -139,5 +143,37 @@ impl Replicated for RaiseLevel {
         ties::record::begin(session, earlier_level)?;
         crate::mirror::site_local::release_copies(session, earlier_level)?;
         Ok(Done::accepted(None, session.group.level))
+    }
+}
+
+/// Moves the group's clock forward by more than [`MAX_JUMP_MS`](crate::clock::MAX_JUMP_MS). The jump counts in no age.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AcceptTime {
+    /// A time on which the nodes have agreed, and which an operator has confirmed.
+    pub time: TimestampMs,
+}
+
+answer!(AcceptTime => TimeAccepted(now: TimestampMs));
+
+impl Replicated for AcceptTime {
+    const KINDS: Kinds = &[(ACCEPT_TIME, FormatLevel::SERVICE)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(ACCEPT_TIME);
+        out.extend_from_slice(&self.time.0.to_le_bytes());
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { time: TimestampMs(input.u64()?) })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_cluster(Action::Operate)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let skipped_ms = session.group.clock.accept(self.time);
+        session.clock_moved(skipped_ms);
+        Ok(Done::accepted(None, session.now()))
     }
 }

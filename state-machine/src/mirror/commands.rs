@@ -7,6 +7,7 @@ use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
     attributes::Versioned,
+    clock::Aging,
     codec::{Input, Malformed, Output, list, put_option, put_read_level, put_text, put_varint},
     command::{CopiedBatch, Kinds, Replicated, answer},
     copy::commands::{
@@ -34,6 +35,8 @@ const MIRROR_KAFKA: u8 = 43;
 /// Each source ends with its [`Handover`] and its lineage, each log with its [`Reshape`], and the
 /// command with its point in the source's history.
 const MIRROR_EXPIRING: u8 = 56;
+/// [`MIRROR_EXPIRING`], with the source's [`Aging`] after each log.
+const MIRROR_AGING: u8 = 68;
 
 /// Applies a source's changes to copies: all of them, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +97,7 @@ pub struct SourceLog {
     pub lineage: Lineage,
     /// It is a copy too.
     pub relayed: bool,
+    pub aging: Aging,
 }
 
 impl SourceLog {
@@ -130,6 +134,7 @@ impl SourceLog {
             handover: Handover::default(),
             lineage: Lineage::default(),
             relayed: false,
+            aging: Aging::default(),
         })
     }
 }
@@ -145,6 +150,9 @@ impl LogUpdate {
 
     /// The lowest level that has all of its forms.
     fn level(&self) -> FormatLevel {
+        if self.source.as_ref().is_some_and(|source| source.aging != Aging::default()) {
+            return FormatLevel::SERVICE;
+        }
         let has_additions = |source: &SourceLog| {
             source.handover != Handover::default() || !source.lineage.is_empty() || source.relayed
         };
@@ -186,6 +194,9 @@ impl LogUpdate {
             }
             self.reshape.encode(out);
         }
+        if let Some(source) = self.source.as_ref().filter(|_| level >= FormatLevel::SERVICE) {
+            source.aging.encode_to(out);
+        }
     }
 
     fn decode(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -215,20 +226,24 @@ impl LogUpdate {
                 source.attributes = attributes;
             }
         }
-        if kind == MIRROR_EXPIRING
+        if kind >= MIRROR_EXPIRING
             && let Some(SourceLog { table: Some(limits), .. }) = &mut this.source
         {
             limits.read_additions(input)?;
         }
-        if let Some(source) = this.source.as_mut().filter(|_| kind == MIRROR_EXPIRING) {
+        if let Some(source) = this.source.as_mut().filter(|_| kind >= MIRROR_EXPIRING) {
             source.handover = Handover::read(input)?;
             source.lineage = Lineage::read(input)?;
             source.relayed = input.flag()?;
         }
-        if kind == MIRROR_EXPIRING {
+        if kind >= MIRROR_EXPIRING {
             this.reshape = Reshape::read(entry, input)?;
         }
+        if let Some(source) = this.source.as_mut().filter(|_| kind >= MIRROR_AGING) {
+            source.aging = Aging::read(input)?;
+        }
         let highest = match kind {
+            MIRROR_AGING => FormatLevel::SERVICE,
             MIRROR_EXPIRING => FormatLevel::SAFEGUARDS,
             MIRROR_KAFKA => FormatLevel::KAFKA,
             _ => FormatLevel::TABLES,
@@ -246,10 +261,9 @@ impl MirrorLogs {
     /// The format level that it needs.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        if self.history.is_some() {
-            return FormatLevel::SAFEGUARDS;
-        }
-        self.logs.iter().map(LogUpdate::level).fold(FormatLevel::MIRRORS, Ord::max)
+        let own =
+            if self.history.is_some() { FormatLevel::SAFEGUARDS } else { FormatLevel::MIRRORS };
+        self.logs.iter().map(LogUpdate::level).fold(own, Ord::max)
     }
 }
 
@@ -259,11 +273,13 @@ impl Replicated for MirrorLogs {
         (MIRROR_TABLES, FormatLevel::TABLES),
         (MIRROR_KAFKA, FormatLevel::KAFKA),
         (MIRROR_EXPIRING, FormatLevel::SAFEGUARDS),
+        (MIRROR_AGING, FormatLevel::SERVICE),
     ];
 
     fn encode(&self, out: &mut impl Output) {
         let level = self.level();
         out.push(match level {
+            FormatLevel::SERVICE => MIRROR_AGING,
             FormatLevel::SAFEGUARDS => MIRROR_EXPIRING,
             FormatLevel::KAFKA => MIRROR_KAFKA,
             FormatLevel::TABLES => MIRROR_TABLES,
@@ -300,7 +316,7 @@ impl Replicated for MirrorLogs {
                 "a mirror's command has a sequence from 1 on, and 1 to 4096 logs",
             ));
         }
-        let has_history = kind == MIRROR_EXPIRING && input.flag()?;
+        let has_history = kind >= MIRROR_EXPIRING && input.flag()?;
         let history = has_history.then(|| HistoryPoint::read(input)).transpose()?;
         Ok(Self { link, run, lane, sequence, epoch_floor, logs, history })
     }

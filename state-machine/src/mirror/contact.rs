@@ -62,8 +62,8 @@ pub(super) fn age_ms<V: View>(
     if term == contact.term {
         return Ok(age_ms);
     }
-    // Only a wall clock measures the time without a leader, and the group's clock follows it by a
-    // few minutes at most. A wall clock that has gone back may hide an outage of any length.
+    // Only a wall clock measures the time without a leader, and the group's clock may not have
+    // followed it. A wall clock that has gone back may hide an outage of any length.
     if session.wall.0.saturating_add(BEHIND_MS) < now.clock.0 {
         return Ok(u64::MAX);
     }

@@ -14,6 +14,7 @@
 //! - `holds`: how cursors of the mirror's site delay trims.
 //! - `audit`, `notes`: what is recorded for operators.
 
+mod ages;
 mod audit;
 pub(crate) mod change;
 pub(crate) mod commands;

@@ -1,6 +1,6 @@
 //! Creating and deleting links, and changing which site writes. A change takes effect for all logs of the group at once.
 
-use super::{CopyOf, Following, Fork, Link, LinkKey, Role, loss, recovery};
+use super::{CopyOf, Following, Fork, Link, LinkKey, Role, ages, loss, recovery};
 use crate::{
     access::Action,
     apply::{Context, Done, Session},
@@ -281,6 +281,7 @@ fn seal<V: View>(session: &mut Session<'_, V>, link: &Link) -> Result<(), ViewEr
     for (name, mut log) in session.logs_of(&link.key)? {
         if log.copying.is_none() {
             retention::apply::set_due(session, &mut log, None);
+            ages::freeze(session, &mut log);
             let partial = log.mirroring.copy.is_some_and(|copy| copy.partial);
             let (link, generation) = (link.key.name.clone(), link.generation);
             let copy =
@@ -303,6 +304,7 @@ pub(super) fn open<V: View>(
     log.table.iter_mut().for_each(|table| table.incomplete = false);
     log.following = Following::default();
     cursor::mirror::forget_local_marks(session, log.incarnation)?;
+    ages::resume(session, name.as_str(), &mut log)?;
     let retention = log.retained.map(|retained| retained.retention);
     retention::apply::apply_to(session, name.as_str(), &mut log, retention)?;
     session.set_log(name.as_str(), Some(log));

@@ -231,6 +231,7 @@ fn write<V: View>(
         log.lineage = source.lineage.clone();
     }
     log.following.relayed = source.relayed;
+    log.aging = source.aging.clone();
     if source.incarnation != log.shown() {
         // Mirrors of this copy continue in the same way, instead of losing the log and their own cursors.
         let (incarnation, promoted) = (log.shown(), source.incarnation);

@@ -12,9 +12,10 @@ use super::{
 };
 use crate::{
     apply::Session,
+    clock::Skips,
     keys::{self, Key, PRODUCER},
     level::FormatLevel,
-    limits::{MAX_PRODUCERS_PER_LOG, PRODUCER_SWEEP, PRODUCERS_EVICTED},
+    limits::{MAX_PRODUCERS_PER_LOG, PRODUCER_SWEEP, PRODUCER_TTL_MS, PRODUCERS_EVICTED},
     planted,
     types::{Incarnation, Offset, ProducerId, Sequence},
     values::LogMeta,
@@ -49,7 +50,7 @@ pub(crate) fn lookup<V: View>(
     log: &LogMeta,
     id: ProducerId,
 ) -> Result<(Head, First), ViewError> {
-    let live = first_live_bucket(session.idle_time());
+    let live = session.first_live_bucket();
     let Some(head) = session.producer(log.incarnation, id)? else {
         return Ok((Head::default(), First::Unknown));
     };
@@ -119,9 +120,10 @@ pub(crate) fn remember_copied<V: View>(
     counting: Option<Counting>,
     append: Remembered,
 ) -> Result<(), ViewError> {
-    if bucket(append.timestamp) < first_live_bucket(session.idle_time())
-        || planted::is("producers_not_copied")
-    {
+    let is_live_at_source = (log.aging.inherited.as_ref())
+        .is_some_and(|inherited| inherited.age_ms(append.timestamp) <= PRODUCER_TTL_MS);
+    let is_live = is_live_at_source || bucket(append.timestamp) >= session.first_live_bucket();
+    if !is_live || planted::is("producers_not_copied") {
         return Ok(());
     }
     let (mut head, first) = lookup(session, log, id)?;
@@ -193,6 +195,14 @@ pub(super) fn forget<V: View>(
 }
 
 impl<V: View> Session<'_, V> {
+    /// Producers in buckets below this one have expired.
+    pub(crate) fn first_live_bucket(&self) -> u64 {
+        if planted::is("producers_ignore_skips") {
+            return first_live_bucket(self.idle_time(), &Skips::default());
+        }
+        first_live_bucket(self.idle_time(), &self.group.skips)
+    }
+
     /// The first `limit` expired producers with their buckets, oldest first.
     pub(crate) fn expired(
         &self,
@@ -201,7 +211,7 @@ impl<V: View> Session<'_, V> {
     ) -> Result<Vec<(u64, ProducerId)>, ViewError> {
         assert!(limit > 0, "a scan for expired producers has a positive limit");
         let from = keys::expiry_from(incarnation, 0);
-        let to = keys::expiry_from(incarnation, first_live_bucket(self.idle_time()));
+        let to = keys::expiry_from(incarnation, self.first_live_bucket());
         let mine = self.rows.range(from.clone()..to.clone());
         let mut due: BTreeSet<Key> =
             mine.filter(|(_, row)| row.is_some()).map(|(key, _)| key.clone()).collect();

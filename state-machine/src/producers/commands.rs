@@ -1,6 +1,6 @@
 //! The command that ends a producer.
 
-use super::{apply::forget, first_live_bucket};
+use super::apply::forget;
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -50,7 +50,7 @@ impl Replicated for EndProducer {
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
         let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
-        let live = first_live_bucket(session.idle_time());
+        let live = session.first_live_bucket();
         let bucket = session.producer(log.incarnation, self.producer)?.map(|head| head.bucket);
         if let Some(bucket) = bucket {
             forget(session, &mut log, bucket, self.producer)?;

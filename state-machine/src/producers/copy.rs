@@ -4,7 +4,7 @@
 use super::{
     Counting, Head, Remembered, SEQUENCES, all,
     apply::{First, forget, lookup, remember_copied},
-    first_live_bucket, put_all,
+    put_all,
 };
 use crate::{
     apply::Session,
@@ -104,7 +104,7 @@ pub(crate) fn export<V: View>(
     offsets: &std::ops::Range<Offset>,
 ) -> Result<Vec<ProducerCopy>, ViewError> {
     let session = Session::open(view)?;
-    let live = first_live_bucket(session.idle_time());
+    let live = session.first_live_bucket();
     let from = keys::of_incarnation(PRODUCER, of);
     let mut found = Vec::new();
     for (key, row) in session.scan(&from, &keys::after_incarnation(PRODUCER, of))? {

@@ -5,7 +5,7 @@
 //! [`SLOTS`] *chunks* with [`CHUNK`] appends each, and a chunk is written once. So an append
 //! rewrites tens of bytes instead of the whole window.
 //!
-//! A producer expires when it appends nothing for [`PRODUCER_TTL_MS`] on the group's clock.
+//! A producer expires when its last append has the age [`PRODUCER_TTL_MS`].
 //! Producers are indexed by the hour of their last append, which finds the expired ones. Their rows
 //! are removed later, but only the clock decides whether a producer is still known.
 
@@ -20,6 +20,7 @@ pub use self::{
     counted::{Counted, Counting, SEQUENCES},
 };
 use crate::{
+    clock::Skips,
     codec::{Input, Malformed, put_varint},
     limits::{COUNTED_WINDOW, PRODUCER_BUCKET_MS, PRODUCER_TTL_MS, PRODUCER_WINDOW},
     types::{Offset, Sequence, TimestampMs},
@@ -63,9 +64,8 @@ pub fn bucket(time: TimestampMs) -> u64 {
 }
 
 /// Producers in buckets below this one have expired at `time`.
-#[must_use]
-pub fn first_live_bucket(time: TimestampMs) -> u64 {
-    bucket(time).saturating_sub(PRODUCER_TTL_MS / PRODUCER_BUCKET_MS)
+fn first_live_bucket(time: TimestampMs, skips: &Skips) -> u64 {
+    bucket(skips.date_of_age(PRODUCER_TTL_MS, time))
 }
 
 /// A producer's head row.
@@ -262,7 +262,8 @@ mod tests {
     fn expiry_is_rounded_up_to_whole_hours() {
         let day = PRODUCER_TTL_MS;
         let used = TimestampMs(10 * PRODUCER_BUCKET_MS + 1);
-        let live = |now: u64| bucket(used) >= first_live_bucket(TimestampMs(now));
+        let live =
+            |now: u64| bucket(used) >= first_live_bucket(TimestampMs(now), &Skips::default());
         assert!(live(used.0 + day), "a whole day");
         assert!(live(11 * PRODUCER_BUCKET_MS + day - 1));
         assert!(!live(11 * PRODUCER_BUCKET_MS + day));

@@ -13,8 +13,10 @@ use crate::{
     Malformed,
     access::PrincipalName,
     archive::{self, CURSOR_PREFIX, Report},
+    clock::Inherited,
     cursor::{Cursor, CursorCopy, CursorName, Leases, Summary},
     keys::{self, CURSOR},
+    level::FormatLevel,
     outcome::LogDescription,
     producers::{self, ProducerCopy},
     types::{Offset, WriterEpoch},
@@ -32,6 +34,8 @@ pub struct Exported {
     pub leases: BTreeMap<CursorName, Leases>,
     /// Above the number of every claim that the log has granted.
     pub next_claim: u64,
+    /// What a mirror needs to continue the ages. `None`: it is not known.
+    pub skips: Option<Box<Inherited>>,
 }
 
 impl<V: View> Reader<V> {
@@ -62,8 +66,11 @@ impl<V: View> Reader<V> {
     /// `log` is a description from this view.
     pub fn exported(&self, log: &LogDescription) -> Result<Exported, ViewError> {
         let row = self.view.get(&keys::log(log.name.as_str()))?.unwrap_or_default();
-        let owner = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?.owner;
-        let mut exported = Exported { owner, next_claim: 1, ..Exported::default() };
+        let meta = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?;
+        let has_skips = self.group.level >= FormatLevel::SERVICE;
+        let skips = Inherited::from_log(&self.group, &meta).filter(|_| has_skips);
+        let mut exported =
+            Exported { owner: meta.owner, next_claim: 1, skips, ..Exported::default() };
         // Most logs have never had a cursor, and a lookup costs much less than a scan.
         let summary = keys::cursor(CURSOR, log.incarnation, "");
         if self.view.get(&summary)?.is_none() {

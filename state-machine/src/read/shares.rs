@@ -56,7 +56,7 @@ impl<V: View> Reader<V> {
     /// Why apply would refuse a split of this group now. The leader also checks [`Self::ties`].
     pub fn split_obstacle(&self, force: bool) -> Result<Option<Refused>, ViewError> {
         let joint_step = self.view.get(&keys::joint_step())?.filter(|_| !force);
-        joint::refusal(joint_step.as_deref(), self.group.clock.now())
+        joint::refusal(joint_step.as_deref(), &self.group)
     }
 
     /// The number of logs, without those that a split has moved away and that are not deleted here yet.

@@ -21,7 +21,7 @@ impl<V: View> Reader<V> {
     pub fn stored_ties(&self, log: &LogDescription) -> Result<Vec<Tie>, ViewError> {
         let row = self.view.get(&keys::ties(log.incarnation))?;
         let mut ties = ties::decode(row.as_deref()).map_err(ViewError::damaged("a log's ties"))?;
-        ties.retain(|tie| !tie.has_expired(self.group.clock.now()));
+        ties.retain(|tie| !tie.has_expired(&self.group));
         Ok(ties)
     }
 
@@ -83,7 +83,7 @@ impl<V: View> Reader<V> {
     pub fn may_have_missed_steps(&self) -> Result<bool, ViewError> {
         Ok(self.ties_recorded_since()?.is_some_and(|since| {
             since.earlier_level < FormatLevel::SPLITS
-                && self.group.clock.now().0.saturating_sub(since.at.0) < JOINT_STEP_KEPT_MS
+                && self.group.age_ms(since.at) < JOINT_STEP_KEPT_MS
         }))
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     apply::{Session, Trim},
+    clock::Stamp,
     cursor,
     keys::{self, BatchKey},
     retention::{AT_ONCE, Retained, Retention},
@@ -19,7 +20,8 @@ pub(crate) fn schedule<V: View>(
     oldest: Option<&BatchKey>,
 ) {
     let Some(retained) = log.retained else { return };
-    let due = retained.retention.due(log, retained.since, oldest, &session.group.gains);
+    let due =
+        retained.retention.due(log, retained.since, oldest, session.group.ages_in(&log.aging));
     set_due(session, log, due);
 }
 
@@ -101,8 +103,12 @@ pub(crate) fn appended<V: View>(
     if log.start_offset == before {
         schedule(session, log, Some(batch));
     } else if retained.due != Some(AT_ONCE)
-        && retained.retention.due(log, retained.since, Some(&oldest), &session.group.gains)
-            == Some(AT_ONCE)
+        && retained.retention.due(
+            log,
+            retained.since,
+            Some(&oldest),
+            session.group.ages_in(&log.aging),
+        ) == Some(AT_ONCE)
     {
         schedule(session, log, Some(&oldest));
     }
@@ -116,7 +122,7 @@ pub(super) fn decide<V: View>(
     retention: &Retention,
     now: TimestampMs,
 ) -> Result<(Trim, bool), ViewError> {
-    let time = (now, &session.group.gains);
+    let time = (now, session.group.ages_in(&log.aging));
     let find = |offset| session.batch(name, log, offset);
     let expired = |first, batch: &BatchKey| retention.expires(log, time, first, batch);
     let trim = match session.small_trim(name, log, expired)? {
@@ -138,21 +144,17 @@ pub(super) fn decide<V: View>(
     Ok((trim, held))
 }
 
-/// The first record of a log that would stay under `retention`, if an entry made at the wall-clock time `wall`
-/// enforced it. `None`: there is no such log.
+/// The first record of a log that would stay under `retention`, if an entry with this stamp enforced it.
+/// `None`: there is no such log.
 pub(crate) fn preview<V: View>(
     view: &V,
     name: &str,
     retention: &Retention,
-    wall: TimestampMs,
+    stamp: Stamp,
 ) -> Result<Option<Offset>, ViewError> {
     let mut session = Session::open(view)?;
     let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
     // The group's clock moves only with entries, and the last one may be days old.
-    let now = match wall.0.checked_sub(session.group.log_time.0) {
-        Some(idle_ms) => TimestampMs(session.now().0.saturating_add(idle_ms)),
-        // Some leader's clock was ahead, so the time of the last entry is unknown. Rather show too much than too little.
-        None => session.now().max(wall),
-    };
-    Ok(Some(decide(&session, name, &log, retention, now)?.0.start))
+    session.advance_clocks(session.group.clock.term_of(stamp), stamp);
+    Ok(Some(decide(&session, name, &log, retention, session.now())?.0.start))
 }

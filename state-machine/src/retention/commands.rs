@@ -138,10 +138,12 @@ impl Replicated for Retain {
             return Ok(Done::accepted(Some(&log), accepted));
         };
         let now = match planted::is("age_by_wall_clock") {
-            true => session.group.log_time,
+            true => session.wall,
             false => session.now(),
         };
-        let idle = || retained.retention.due(&log, retained.since, None, &session.group.gains);
+        let idle = || {
+            retained.retention.due(&log, retained.since, None, session.group.ages_in(&log.aging))
+        };
         if log.records() == 0 && idle().is_some_and(|due| due <= now) {
             let delete = DeleteLog { name: self.name.clone(), incarnation: Some(shown) };
             return Ok(delete.apply(session, context)?.map(DeleteLog::accepted));

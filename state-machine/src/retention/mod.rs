@@ -1,15 +1,14 @@
 //! When the records of a log expire.
 //!
 //! Apply decides everything at one log index: the leader only proposes that a log is checked. Ages are
-//! measured on the group's clock ([`ages`]), and a wrong wall clock adds only minutes to them.
+//! measured on the group's clock ([`crate::clock`]), and a wrong wall clock adds only minutes to them.
 
-pub mod ages;
 pub(crate) mod apply;
 pub(crate) mod commands;
 pub mod savings;
 
-use self::ages::Gains;
 use crate::{
+    clock::Ages,
     codec::{Input, Malformed, Output, put_option},
     keys::BatchKey,
     types::{Offset, TimestampMs},
@@ -111,20 +110,17 @@ impl Retention {
         log: &LogMeta,
         since: TimestampMs,
         oldest: Option<&BatchKey>,
-        gains: &Gains,
+        ages: Ages<'_>,
     ) -> Option<TimestampMs> {
         let Some(oldest) = oldest else {
             let quiet = log.created.max(log.last_timestamp).max(since);
             let is_empty = log.table.as_ref().is_none_or(|table| table.keys == 0);
-            return self.delete_idle_ms.filter(|_| is_empty).map(|idle| gains.reaches(quiet, idle));
+            return self.delete_idle_ms.filter(|_| is_empty).map(|idle| ages.reaches(quiet, idle));
         };
         if self.is_exceeded(log) && !is_newest(log, oldest) {
             return Some(AT_ONCE);
         }
-        self.max_age_ms.map(|age| {
-            let step = (age / STEPS).max(SHORTEST_STEP_MS);
-            gains.reaches(oldest.timestamp, age.saturating_add(step))
-        })
+        self.max_age_ms.map(|age| ages.reaches(oldest.timestamp, checked_at_age(age)))
     }
 
     /// Whether a batch expires at the time `now`, once all older ones are gone. `first`: its first record that is
@@ -132,14 +128,14 @@ impl Retention {
     pub(crate) fn expires(
         &self,
         log: &LogMeta,
-        (now, gains): (TimestampMs, &Gains),
+        (now, ages): (TimestampMs, Ages<'_>),
         first: Offset,
         batch: &BatchKey,
     ) -> bool {
         let bytes = log.counted_bytes_from(batch);
         let too_much = self.max_bytes.is_some_and(|max| bytes > max)
             || self.max_records.is_some_and(|max| log.next_offset.0.saturating_sub(first.0) > max);
-        self.max_age_ms.is_some_and(|age| gains.reaches(batch.timestamp, age) <= now)
+        self.max_age_ms.is_some_and(|age| ages.reaches(batch.timestamp, age) <= now)
             || self.on_full == OnFull::TrimOldest && too_much && !is_newest(log, batch)
     }
 
@@ -147,7 +143,7 @@ impl Retention {
     pub(crate) fn first_kept(
         &self,
         log: &LogMeta,
-        time: (TimestampMs, &Gains),
+        time: (TimestampMs, Ages<'_>),
         batch: impl Fn(Offset) -> Result<BatchKey, ViewError>,
     ) -> Result<Offset, ViewError> {
         // No search is needed to pass the records that are too many, up to the batch of the newest of them.
@@ -185,6 +181,11 @@ impl Retention {
             trim_acknowledged,
         })
     }
+}
+
+/// How old the oldest batch of a log with this limit is at the log's next check.
+pub(crate) fn checked_at_age(max_age_ms: u64) -> u64 {
+    max_age_ms.saturating_add((max_age_ms / STEPS).max(SHORTEST_STEP_MS))
 }
 
 fn is_newest(log: &LogMeta, batch: &BatchKey) -> bool {
@@ -274,18 +275,18 @@ mod tests {
                 }
                 first = key.last_offset.0 + 1;
             }
-            let gains = Gains::default();
+            let group = crate::values::GroupMeta::default();
             let find = |offset: Offset| {
                 let found = keys.iter().find(|key| key.last_offset >= offset);
                 Ok(*found.expect("offsets of the log only"))
             };
-            let kept = retention.first_kept(&log, (now, &gains), find).expect("nothing is missing");
+            let kept = retention.first_kept(&log, (now, group.ages()), find).expect("nothing is missing");
             prop_assert_eq!(kept, Offset(first));
             let oldest = keys.iter().find(|key| key.last_offset >= kept);
             let mut after = log;
             after.start_offset = kept;
             after.trimmed_bytes = oldest.map_or(after.total_bytes, |key| key.bytes_before);
-            let due = retention.due(&after, now, oldest, &gains);
+            let due = retention.due(&after, now, oldest, group.ages());
             prop_assert!(due.is_none_or(|due| due > now), "it would be checked again at once");
         }
     }

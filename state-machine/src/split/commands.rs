@@ -135,8 +135,7 @@ impl Replicated for Split {
                     return refused(Refused::SplitOutOfTurn);
                 }
                 let joint_step = session.row(&keys::joint_step())?.filter(|_| !force);
-                if let Some(why) = joint::refusal(joint_step.as_deref(), session.group.clock.now())?
-                {
+                if let Some(why) = joint::refusal(joint_step.as_deref(), &session.group)? {
                     return refused(why);
                 }
                 share.phase = Phase::Announced(context.at.index);

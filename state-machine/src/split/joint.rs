@@ -12,6 +12,7 @@ use crate::{
     limits::JOINT_STEP_KEPT_MS,
     outcome::Refused,
     types::TimestampMs,
+    values::GroupMeta,
     view::{View, ViewError},
 };
 
@@ -42,7 +43,7 @@ pub(crate) fn note<V: View>(session: &mut Session<'_, V>, command: &CommandView<
 }
 
 /// The refusal of a split, if the step in this row is recent.
-pub(crate) fn refusal(row: Option<&[u8]>, now: TimestampMs) -> Result<Option<Refused>, ViewError> {
+pub(crate) fn refusal(row: Option<&[u8]>, group: &GroupMeta) -> Result<Option<Refused>, ViewError> {
     let Some(row) = row else { return Ok(None) };
     let read = |mut input: Input<'_>| -> Result<_, Malformed> {
         input.version(FORM)?;
@@ -51,6 +52,6 @@ pub(crate) fn refusal(row: Option<&[u8]>, now: TimestampMs) -> Result<Option<Ref
     };
     let (at_ms, one, other) =
         read(Input(row)).map_err(ViewError::damaged("the latest joint step"))?;
-    let is_recent = now.0.saturating_sub(at_ms) < JOINT_STEP_KEPT_MS;
+    let is_recent = group.age_ms(TimestampMs(at_ms)) < JOINT_STEP_KEPT_MS;
     Ok(is_recent.then_some(Refused::JointLogs(one, other)))
 }

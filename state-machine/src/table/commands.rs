@@ -25,6 +25,7 @@ const SET_LIMITS: u8 = 34;
 const SET_LIMITS_AND_TTL: u8 = 54;
 const EXPIRE_ROWS: u8 = 57;
 const DELETE_ROWS: u8 = 58;
+const SET_EXPIRY: u8 = 67;
 
 /// Replaces a table's limits. It keeps its rows, also if they exceed the new ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +77,53 @@ impl Replicated for SetTableLimits {
     }
 }
 
+/// Turns the expiry of a table's rows on or off. They keep their times to live, and go on aging. A restore
+/// turns it off before it finishes its copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetExpiry {
+    pub name: LogName,
+    pub on: bool,
+    /// Refuse if the name belongs to another incarnation.
+    pub incarnation: Option<Incarnation>,
+}
+
+answer!(SetExpiry => TableLimitsSet(log: LogDescription));
+
+impl Replicated for SetExpiry {
+    const KINDS: Kinds = &[(SET_EXPIRY, FormatLevel::SERVICE)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(SET_EXPIRY);
+        put_text(out, self.name.as_str());
+        out.push(u8::from(self.on));
+        put_option(out, self.incarnation.map(|incarnation| incarnation.0));
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            name: input.log_name()?,
+            on: input.flag()?,
+            incarnation: input.option()?.map(Incarnation),
+        })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Configure, &self.name)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let name = self.name.as_str();
+        let mut log = or_refuse!(logs::find_any(session, name, self.incarnation)?);
+        let no_table = log.table.is_none().then(|| Refused::NoTable(self.name.clone()));
+        if let Some(refused) = log.mirroring.refusal(name).or(no_table) {
+            return Ok(Done::refused(Some(&log), refused));
+        }
+        log.aging.expiry_off = !self.on;
+        session.set_log(name, Some(log.clone()));
+        Ok(Done::accepted(Some(&log), attributes::describe(session, &self.name, &log)?))
+    }
+}
+
 /// Deletes one step's worth of the rows that have expired. The leader proposes this when a table is
 /// due. It acknowledges nothing to a writer, so neither a fence nor a link's bound on loss stops it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +156,7 @@ impl Replicated for ExpireRows {
             return Ok(Done::refused(Some(&log), refused));
         }
         let table = log.table.as_deref_mut().expect("other logs were refused");
-        let removal = expiry::take_expired(session, log.incarnation, table)?;
+        let removal = expiry::take_expired(session, log.incarnation, table, &log.aging)?;
         let has_more = table.expiry.due().is_some_and(|due| due <= session.now());
         let deletions = removal.write(session, &mut log)?;
         session.set_log(name, Some(log.clone()));

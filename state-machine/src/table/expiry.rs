@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::{Row, Table, old_row::OldRow, removal::Removal, row::Listing, store};
 use crate::{
     apply::Session,
+    clock::Aging,
     codec::{Input, Malformed, put_option, put_varint},
     keys::{self, Key, ROW_BY_DEADLINE},
     limits::REMOVAL_KEYS,
@@ -72,7 +73,7 @@ impl Expiry {
 pub(crate) fn due_key(log: &LogMeta) -> Option<Key> {
     let due = log.table.as_ref().filter(|table| table.is_current())?.expiry.due()?;
     let is_copy = log.copying.is_some() || log.mirroring.copy.is_some();
-    (!is_copy).then(|| keys::rows_due(due, log.incarnation))
+    (!is_copy && !log.aging.expiry_off).then(|| keys::rows_due(due, log.incarnation))
 }
 
 fn after(written: TimestampMs, ttl_ms: u64) -> TimestampMs {
@@ -122,16 +123,20 @@ pub(super) fn take_expired<V: View>(
     session: &mut Session<'_, V>,
     of: Incarnation,
     table: &mut Table,
+    aging: &Aging,
 ) -> Result<Removal, ViewError> {
     let now = session.now();
     let mut removal = Removal::default();
+    if aging.expiry_off {
+        return Ok(removal);
+    }
     if let Some(first) = table.expiry.first_deadline.filter(|first| *first <= now) {
-        table.expiry.first_deadline = by_deadline(session, of, first, &mut removal)?;
+        table.expiry.first_deadline = by_deadline(session, of, first, aging, &mut removal)?;
     }
     if let Some(sweep) = table.expiry.sweep.filter(|sweep| sweep.due <= now)
         && let Some(ttl_ms) = table.limits.default_ttl_ms
     {
-        table.expiry.sweep = by_default(session, of, sweep.from, ttl_ms, &mut removal)?;
+        table.expiry.sweep = by_default(session, of, sweep.from, ttl_ms, aging, &mut removal)?;
     }
     Ok(removal)
 }
@@ -141,6 +146,7 @@ fn by_deadline<V: View>(
     session: &mut Session<'_, V>,
     of: Incarnation,
     first: TimestampMs,
+    aging: &Aging,
     removal: &mut Removal,
 ) -> Result<Option<TimestampMs>, ViewError> {
     let parse = |key: &Key| {
@@ -159,8 +165,8 @@ fn by_deadline<V: View>(
         removal.count(row.as_ref().map_or(0, |row| row.record.len()));
         // A postponed entry outlives a row that is replaced.
         let Some(row @ Row { ttl_ms: Some(ttl_ms @ 1..), .. }) = row else { continue };
-        // Time that the clock has gained in order to catch up makes no row older.
-        let deadline = session.group.gains.reaches(row.timestamp, ttl_ms);
+        // Time that the clock has skipped or gained makes no row older.
+        let deadline = session.group.ages_in(aging).reaches(row.timestamp, ttl_ms);
         if deadline <= now {
             removal.add(row);
         } else {
@@ -178,13 +184,14 @@ fn by_default<V: View>(
     of: Incarnation,
     from: Offset,
     ttl_ms: u64,
+    aging: &Aging,
     removal: &mut Removal,
 ) -> Result<Option<Sweep>, ViewError> {
     let damaged = || ViewError::damaged("a table's list of rows");
     for (key, listing) in store::listings(session, of, from, REMOVAL_KEYS + 1)? {
         let offset = keys::parse_row_by_offset(&key).map_err(damaged())?;
         let listing = Listing::decode(&listing).map_err(damaged())?;
-        let due = session.group.gains.reaches(listing.timestamp, ttl_ms);
+        let due = session.group.ages_in(aging).reaches(listing.timestamp, ttl_ms);
         if due > session.now() || removal.is_full() {
             return Ok(Some(Sweep { from: offset, due }));
         }

@@ -173,7 +173,7 @@ pub(super) fn forget_deletions<V: View>(
 ) -> Result<(), ViewError> {
     let keep_ms = table.limits.keep_deletions_ms;
     let is_expired = |session: &Session<'_, V>, timestamp| {
-        session.group.gains.reaches(timestamp, keep_ms) <= session.now()
+        session.group.ages().reaches(timestamp, keep_ms) <= session.now()
     };
     let (from, timestamp) = table.first_deletion;
     // Older rows of a deleted key may still arrive at an incomplete table.

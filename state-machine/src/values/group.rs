@@ -2,10 +2,9 @@
 
 use super::FORMAT;
 use crate::{
-    clock::GroupClock,
+    clock::{Gains, GroupClock, Skips},
     codec::{Input, Malformed, put_option, put_text, put_varint},
     level::{FormatLevel, Newer},
-    retention::ages::Gains,
     split::Share,
     types::{Digest, LogIndex, LogPoint, Term, TimestampMs},
 };
@@ -33,7 +32,8 @@ pub struct GroupMeta {
     pub applied: Option<LogPoint>,
     /// Rolling digest of everything applied.
     pub digest: Digest,
-    /// The highest leader timestamp applied. At the first level producers expire by it.
+    /// The highest leader timestamp applied. At the first level producers expire by it. From
+    /// [`FormatLevel::SERVICE`] on, it is the time of the clock, which one wrong leader can't spoil.
     pub log_time: TimestampMs,
     /// The highest writer epoch of any deleted log. No log is granted this epoch, or a lower one,
     /// again.
@@ -53,6 +53,8 @@ pub struct GroupMeta {
     pub led_ms: u64,
     /// What the clock has gained since the group reached [`FormatLevel::LOSSES`].
     pub gains: Gains,
+    /// What the clock has skipped since the group reached [`FormatLevel::SERVICE`].
+    pub skips: Skips,
     /// Number of links. Without any, their row is never read.
     pub links: u64,
     /// Number of the copies that mirrors have ever created.
@@ -89,7 +91,7 @@ impl GroupMeta {
         put_varint(&mut out, self.marks.len() as u64);
         self.marks.iter().for_each(|m| put_varint(&mut out, m.0));
         if levelled {
-            self.clock.encode_to(&mut out);
+            self.clock.encode_to(self.level, &mut out);
         }
         if self.level >= FormatLevel::CURSORS {
             put_varint(&mut out, self.led_ms);
@@ -104,6 +106,9 @@ impl GroupMeta {
         if self.level >= FormatLevel::SPLITS {
             out.push(u8::from(self.share.is_some()));
             self.share.iter().for_each(|share| share.encode_to(&mut out));
+        }
+        if self.level >= FormatLevel::SERVICE {
+            self.skips.encode_to(&mut out);
         }
         out
     }
@@ -141,6 +146,7 @@ impl GroupMeta {
             clock: GroupClock::default(),
             led_ms: 0,
             gains: Gains::default(),
+            skips: Skips::default(),
             links: 0,
             copies_made: 0,
             share: None,
@@ -149,7 +155,7 @@ impl GroupMeta {
             this.marks.push(LogIndex(input.varint()?));
         }
         if level > FormatLevel::FIRST {
-            this.clock = GroupClock::decode(&mut input)?;
+            this.clock = GroupClock::decode(level, &mut input)?;
         }
         if level >= FormatLevel::CURSORS {
             this.led_ms = input.varint()?;
@@ -162,6 +168,9 @@ impl GroupMeta {
         }
         if level >= FormatLevel::SPLITS && input.flag()? {
             this.share = Some(Box::new(Share::read(&mut input)?));
+        }
+        if level >= FormatLevel::SERVICE {
+            this.skips = Skips::decode(&mut input)?;
         }
         input.end()?;
         Ok(this)

@@ -3,6 +3,7 @@
 use super::FORMAT;
 use crate::{
     access::PrincipalName,
+    clock::Aging,
     codec::{Input, Malformed, put_option, put_read_level, put_text, put_varint},
     lineage::Lineage,
     mirror::{Following, Mirroring},
@@ -49,6 +50,9 @@ const FORMAT_LINEAGE: u8 = 13;
 
 /// Its [`Savings`], followed by a row of one of the other formats.
 const FORMAT_SAVINGS: u8 = 14;
+
+/// Its [`Aging`], followed by a row of one of the other formats.
+const FORMAT_AGING: u8 = 15;
 
 /// Additions of a log.
 mod addition {
@@ -103,6 +107,7 @@ pub struct LogMeta {
     pub lineage: Lineage,
     pub following: Following,
     pub savings: Savings,
+    pub aging: Aging,
 }
 
 impl LogMeta {
@@ -131,6 +136,7 @@ impl LogMeta {
             lineage: Lineage::default(),
             following: Following::default(),
             savings: Savings::default(),
+            aging: Aging::default(),
         }
     }
 
@@ -164,6 +170,10 @@ impl LogMeta {
 
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        if self.aging != Aging::default() {
+            out.push(FORMAT_AGING);
+            self.aging.encode_to(out);
+        }
         if self.savings != Savings::default() {
             out.push(FORMAT_SAVINGS);
             self.savings.encode_to(out);
@@ -250,6 +260,14 @@ impl LogMeta {
     /// [`Malformed`] if it is damaged or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
+        let mut aging = Aging::default();
+        if input.0.first() == Some(&FORMAT_AGING) {
+            input.version(FORMAT_AGING)?;
+            aging = Aging::read(&mut input)?;
+            if aging == Aging::default() {
+                return Err(Malformed("a log that ages like any other, and says otherwise"));
+            }
+        }
         let mut savings = Savings::default();
         if input.0.first() == Some(&FORMAT_SAVINGS) {
             input.version(FORMAT_SAVINGS)?;
@@ -326,6 +344,7 @@ impl LogMeta {
             lineage,
             following,
             savings,
+            aging,
         };
         let additions = match format {
             FORMAT => 0,
@@ -387,6 +406,7 @@ impl LogMeta {
             copying: self.copying.clone(),
             mirroring: self.mirroring.clone(),
             table: self.table.clone(),
+            expiry_off: self.aging.expiry_off,
             attributes_version: self.attributes_version,
             attributes: None,
             lineage: self.lineage.clone(),

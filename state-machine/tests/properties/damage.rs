@@ -243,6 +243,10 @@ fn stored() -> Vec<Vec<u8>> {
         attributes_version: 300,
         lineage: Default::default(),
         following: Default::default(),
+        aging: quorate_state_machine::clock::Aging {
+            expiry_off: true,
+            inherited: quorate_state_machine::clock::Inherited::decode(&[1, 90, 1, 20, 30]).ok(),
+        },
         savings: quorate_state_machine::retention::savings::Savings {
             total_bytes: 3000,
             trimmed_bytes: 30,
@@ -475,6 +479,8 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::MirrorTies(_)
         | CommandView::SetStoredElsewhere(_)
         | CommandView::SetTableLimits(_)
+        | CommandView::SetExpiry(_)
+        | CommandView::AcceptTime(_)
         | CommandView::SetCleanup(_)
         | CommandView::Compact(_)
         | CommandView::ExpireRows(_)

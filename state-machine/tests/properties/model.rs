@@ -92,6 +92,7 @@ impl Log {
             copying: None,
             mirroring: Default::default(),
             table: None,
+            expiry_off: false,
             attributes_version: 0,
             lineage: Default::default(),
             attributes: None,
@@ -171,6 +172,8 @@ impl Model {
             | Command::MirrorTies(_)
             | Command::SetStoredElsewhere(_)
             | Command::SetTableLimits(_)
+            | Command::SetExpiry(_)
+            | Command::AcceptTime(_)
             | Command::SetCleanup(_)
             | Command::Compact(_)
             | Command::ExpireRows(_)

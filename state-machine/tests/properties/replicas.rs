@@ -90,6 +90,8 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::SetCleanup(set) => set.keep_deletions_ms ^= 1,
         Command::Compact(step) => step.only_deletions ^= true,
+        Command::SetExpiry(set) => set.on ^= true,
+        Command::AcceptTime(accept) => accept.time.0 ^= 1,
         Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,
         Command::ExpireRows(_) | Command::DeleteRows(_) => {
             unreachable!("these streams have no tables")

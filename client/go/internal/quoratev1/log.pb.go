@@ -2595,7 +2595,7 @@ func (x *Attribute) GetValue() string {
 type Retention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Older records expire, with a delay of at most 1 % of this time plus 10 s. The age is measured by a clock that
-	// the replicas share. A leader whose own clock is wrong adds at most ten minutes to it.
+	// the replicas share. An outage, or wrong clocks at an election, add at most ten minutes to it.
 	MaxAgeMs *uint64 `protobuf:"varint,1,opt,name=max_age_ms,json=maxAgeMs,proto3,oneof" json:"max_age_ms,omitempty"`
 	// Limits LogInfo.sent_bytes if that is present, and otherwise LogInfo.stored_bytes.
 	// The newest batch stays, whatever its size.
@@ -7769,7 +7769,9 @@ type TableInfo struct {
 	// The table is a copy that still lacks rows. GetKeys and ScanTable fail with UNAVAILABLE.
 	Incomplete bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// Number of rows that have Record.ttl_ms.
-	KeysWithTtl   uint64 `protobuf:"varint,5,opt,name=keys_with_ttl,json=keysWithTtl,proto3" json:"keys_with_ttl,omitempty"`
+	KeysWithTtl uint64 `protobuf:"varint,5,opt,name=keys_with_ttl,json=keysWithTtl,proto3" json:"keys_with_ttl,omitempty"`
+	// Rows stay past their time to live, as they do after a restore. See SetTableLimitsRequest.expiry.
+	ExpiryOff     bool `protobuf:"varint,6,opt,name=expiry_off,json=expiryOff,proto3" json:"expiry_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7837,6 +7839,13 @@ func (x *TableInfo) GetKeysWithTtl() uint64 {
 		return x.KeysWithTtl
 	}
 	return 0
+}
+
+func (x *TableInfo) GetExpiryOff() bool {
+	if x != nil {
+		return x.ExpiryOff
+	}
+	return false
 }
 
 // Matches a key that is one of `keys`, or starts with one of `prefixes`. The empty prefix matches all. Together at least
@@ -8406,7 +8415,10 @@ type SetTableLimitsRequest struct {
 	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// Makes the log a table if it is none. Its records then get their rows in the background. Of `limits`, only
 	// `keep_deletions_ms` counts. Needs format level 14; nodes before 0.9.0 ignore it.
-	Cleanup       *CleanupChange `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	Cleanup *CleanupChange `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	// Turns the expiry of rows on or off, also in an unfinished restore, and changes nothing else. Needs format level 15.
+	// Nodes before 0.10.0 ignore it and set `limits`, so pass the current ones.
+	Expiry        *bool `protobuf:"varint,5,opt,name=expiry,proto3,oneof" json:"expiry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8467,6 +8479,13 @@ func (x *SetTableLimitsRequest) GetCleanup() *CleanupChange {
 		return x.Cleanup
 	}
 	return nil
+}
+
+func (x *SetTableLimitsRequest) GetExpiry() bool {
+	if x != nil && x.Expiry != nil {
+		return *x.Expiry
+	}
+	return false
 }
 
 type SetTableLimitsResponse struct {
@@ -9344,7 +9363,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"_max_bytes\"s\n" +
 	"\rCleanupChange\x12-\n" +
 	"\acleanup\x18\x01 \x01(\v2\x13.quorate.v1.CleanupR\acleanup\x123\n" +
-	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\xaa\x01\n" +
+	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\xc9\x01\n" +
 	"\tTableInfo\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12/\n" +
@@ -9352,7 +9371,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\bR\n" +
 	"incomplete\x12\"\n" +
-	"\rkeys_with_ttl\x18\x05 \x01(\x04R\vkeysWithTtl\";\n" +
+	"\rkeys_with_ttl\x18\x05 \x01(\x04R\vkeysWithTtl\x12\x1d\n" +
+	"\n" +
+	"expiry_off\x18\x06 \x01(\bR\texpiryOff\";\n" +
 	"\tKeyFilter\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1a\n" +
 	"\bprefixes\x18\x02 \x03(\fR\bprefixes\"\xa8\x01\n" +
@@ -9405,13 +9426,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\x06 \x01(\v2\x11.quorate.v1.StampR\x05stampB\v\n" +
-	"\t_next_key\"\xc8\x01\n" +
+	"\t_next_key\"\xf0\x01\n" +
 	"\x15SetTableLimitsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x123\n" +
-	"\acleanup\x18\x04 \x01(\v2\x19.quorate.v1.CleanupChangeR\acleanupB\x0e\n" +
-	"\f_incarnation\"\x84\x01\n" +
+	"\acleanup\x18\x04 \x01(\v2\x19.quorate.v1.CleanupChangeR\acleanup\x12\x1b\n" +
+	"\x06expiry\x18\x05 \x01(\bH\x01R\x06expiry\x88\x01\x01B\x0e\n" +
+	"\f_incarnationB\t\n" +
+	"\a_expiry\"\x84\x01\n" +
 	"\x16SetTableLimitsResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +

@@ -12,8 +12,9 @@ use quorate_kit::output::units;
     quorate log table-limits users\n  \
     quorate log table-limits users --max-table-bytes 20GiB\n  \
     quorate log table-limits sessions --default-ttl 12h\n  \
-    quorate log table-limits users --unset max-table-bytes\n\n\
-    Limits that you don't name stay as they are. Only --default-ttl removes rows, including \
+    quorate log table-limits users --unset max-table-bytes\n  \
+    quorate log table-limits restored/sessions --expiry on\n\n\
+    Limits that you don't name stay as they are. Only --default-ttl and --expiry on remove rows, including \
     those that are older already. A table that is too large \
     only refuses to grow. The log's records have their own limits; see quorate log retention.")]
 pub struct SetTableLimitsArgs {
@@ -25,7 +26,10 @@ pub struct SetTableLimitsArgs {
     /// Return this limit to its default; can be repeated
     #[arg(long, value_enum, value_name = "LIMIT")]
     pub unset: Vec<TableLimit>,
-    /// On a terminal, don't ask before a shorter --default-ttl expires existing rows
+    /// Whether rows are deleted when their time to live has passed; a restore leaves this off
+    #[arg(long, value_enum, value_name = "STATE")]
+    pub expiry: Option<super::Switch>,
+    /// On a terminal, don't ask before existing rows expire
     #[arg(long)]
     pub yes: bool,
 }

@@ -16,8 +16,8 @@ use super::{
 };
 use crate::args::DevArgs;
 
-/// These settings save disk space and memory. The nodes also trust the machine's clock, because a kept
-/// directory is often unused for days.
+/// These settings save disk space and memory. The nodes also trust the machine's clock, and count all
+/// outages as age, because a kept directory is often unused for weeks.
 pub const SETTINGS: &str = "
 [log]
 segment_mb = 16

@@ -197,6 +197,7 @@ partial       catching up; its cursors may lag
             limits: Some(limits),
             incomplete: true,
             keys_with_ttl: 0,
+            expiry_off: false,
         };
         let users = LogInfo { table: Some(rows), ..log() };
         let want = "\

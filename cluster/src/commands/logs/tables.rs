@@ -10,11 +10,12 @@ use quorate_kit::{
     confirm,
     exit::Failure,
     output::{Output, units},
+    overdue,
     views::log::LogView,
 };
 use quorate_proto::v1::CleanupPolicy;
 
-use crate::args::{SetTableLimitsArgs, TableLimit, TableLimitsArgs};
+use crate::args::{SetTableLimitsArgs, Switch, TableLimit, TableLimitsArgs};
 
 /// Whether the table has all the given limits.
 pub(super) fn has_limits(log: &LogInfo, given: TableLimitsArgs) -> bool {
@@ -74,6 +75,38 @@ fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Resul
     }
 }
 
+fn is_expiry_off(log: &LogInfo) -> bool {
+    log.table.is_some_and(|table| table.expiry_off)
+}
+
+/// Says how many rows expire at once if expiry is turned on, and on a terminal asks first.
+async fn confirm_expiry(
+    client: &Client,
+    log: &LogInfo,
+    yes: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let rows = match overdue::rows(client, log, units::now_ms()).await {
+        Ok(rows) => rows,
+        // Changing a table's limits needs no permission to read it.
+        Err(error) if error.kind() == quorate_client::ErrorKind::NotAllowed => {
+            log.table.map_or(0, |table| table.keys)
+        }
+        Err(error) => return Err(error.into()),
+    };
+    if rows == 0 {
+        return Ok(());
+    }
+    output.note(&format!(
+        "rows that are past their time to live expire at once (at most {})",
+        units::grouped(rows)
+    ));
+    if !yes && io::stdin().is_terminal() {
+        confirm::ask(&format!("Turn on expiry in {}?", log.name), "nothing was changed")?;
+    }
+    Ok(())
+}
+
 fn limits(log: &LogInfo) -> TableLimits {
     let limits = log.table.as_ref().and_then(|table| table.limits.as_ref());
     limits.map(TableLimits::from).unwrap_or_default()
@@ -91,6 +124,7 @@ pub(super) fn limits_text(log: &LogInfo) -> String {
     size.unwrap_or_else(|| "no limit on size".into())
         + &kept.unwrap_or_default()
         + &ttl.unwrap_or_default()
+        + if is_expiry_off(log) { "; expiry is off, so no row expires" } else { "" }
 }
 
 /// For people: `1,200 keys`. `None` unless the log is a table.
@@ -121,7 +155,7 @@ pub(super) async fn run(
     args: &SetTableLimitsArgs,
     output: Output,
 ) -> Result<(), Failure> {
-    let SetTableLimitsArgs { name, limits: given, unset, yes } = args;
+    let SetTableLimitsArgs { name, limits: given, unset, expiry, yes } = args;
     let both = |option: &str| Failure::usage(format!("{option} is both set and unset"));
     let unset_bytes = unset.contains(&TableLimit::MaxTableBytes);
     let unset_deletions = unset.contains(&TableLimit::KeepDeletions);
@@ -143,6 +177,13 @@ pub(super) async fn run(
     if let Some(ttl) = given.default_ttl {
         confirm_ttl(&log, ttl, *yes, output)?;
     }
+    match expiry {
+        Some(Switch::On) if is_expiry_off(&log) => {
+            confirm_expiry(client, &log, *yes, output).await?
+        }
+        Some(Switch::Off) => log = client.set_expiry(name, false, Some(log.incarnation)).await?,
+        _ => {}
+    }
     if given.any() || !unset.is_empty() {
         let old = limits(&log);
         let kept = TableLimits {
@@ -154,6 +195,9 @@ pub(super) async fn run(
     // This comes last, so that a command with an invalid limit deletes no row.
     if unset_ttl || given.default_ttl.is_some() {
         log = client.set_default_ttl(name, given.default_ttl, Some(log.incarnation)).await?;
+    }
+    if matches!(expiry, Some(Switch::On)) {
+        log = client.set_expiry(name, true, Some(log.incarnation)).await?;
     }
     output.answer(&LogView::of(&log), || format!("{name}: {}\n", limits_text(&log)))
 }

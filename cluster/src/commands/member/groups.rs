@@ -150,6 +150,14 @@ impl Group {
         self.ask_leader(async |leader| leader.admin.raise_level(self.number).await).await
     }
 
+    /// Accepts a jump of its clock to about `time_ms`. Without that, it only reports the clock.
+    pub async fn accept_time(
+        &self,
+        time_ms: Option<u64>,
+    ) -> Result<quorate_proto::admin::v1::AcceptTimeResponse, Failure> {
+        self.ask_leader(async |leader| leader.admin.accept_time(self.number, time_ms).await).await
+    }
+
     /// Asks this group's leader about the splits that would give the cluster `groups` groups.
     pub async fn plan_splits(
         &self,

@@ -130,6 +130,8 @@ fn times_to_live_return_with_rows_and_with_records() {
     }
     document(&cluster, &format!("{} --prefix r/", archive(&cluster)));
     let copy = TestTable(&cluster, "r/t");
+    assert_eq!(copy.info()["expiry_off"], true);
+    ok(&cluster, "log table-limits r/t --expiry on");
     assert_eq!(copy.info(), TestTable(&cluster, "t").info());
     assert_eq!(document(&cluster, "get r/t a"), document(&cluster, "get t a"));
     ok(&cluster, "log table-limits r/t --default-ttl 1ms --yes");

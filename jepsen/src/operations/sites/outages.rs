@@ -102,6 +102,7 @@ async fn while_paused(
 
 /// The clocks stay wrong during the later turns.
 pub(super) fn set_clocks(context: &Context<'_>) -> Result<()> {
+    context.world.expect_alarm(quorate_proto::alarms::CLOCK_WRONG);
     for site in mirror::sites(context.world) {
         for node in site.nodes() {
             let machine = site.machine(node);

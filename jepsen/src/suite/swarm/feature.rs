@@ -65,6 +65,17 @@ impl Feature {
 
     /// Why no plan can have both this feature and the fault.
     pub(super) fn excludes(self, fault: Kind) -> Option<&'static str> {
+        let is_more = |need: &Need| matches!(need, Need::Secured | Need::Service(_));
+        let has_more_than_nodes = match self {
+            Self::Install(install) => install == Install::Secured,
+            Self::Placement => false,
+            Self::Service(_) => true,
+            Self::Workload(workload) => workload.needs().iter().any(is_more),
+            Self::Operation(operation) => operation.needs.iter().any(is_more),
+        };
+        if has_more_than_nodes && fault.needs().contains(&Need::OnlyNodes) {
+            return Some("certificates and services go by the runner's own time");
+        }
         let lacks_tls =
             self == Self::Install(Install::Files) && fault.needs().contains(&Need::Secured);
         lacks_tls.then_some("the fault needs TLS and principals")

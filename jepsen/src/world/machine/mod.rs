@@ -83,7 +83,10 @@ impl Machine {
         let faulty_disk = has_disk(Need::FaultyDisks)
             .then(|| FaultyDisk::new(parent, &name, &dir.join(DATA)))
             .transpose()?;
-        let clock = rack.provides(Need::Clocks).then(|| Clock::new(parent, &name)).transpose()?;
+        let clock = rack
+            .provides(Need::Clocks)
+            .then(|| Clock::new(parent, &name, rack.calendar.clone()))
+            .transpose()?;
         let state = Mutex::new(State {
             process: Process::new(number, parent.join(format!("{name}.log"))),
             launch: None,

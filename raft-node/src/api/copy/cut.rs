@@ -334,6 +334,7 @@ impl Cut<'_> {
             next_claim: exported.next_claim,
             fingerprint: 0,
             lease_clock_ms: 0,
+            skips: bytes::Bytes::new(),
             ties: tied.iter().map(ties::to_wire).collect(),
         };
         let mut all = state.encode_to_vec();
@@ -348,6 +349,10 @@ impl Cut<'_> {
         }
         if self.known.for_link && !exported.leases.is_empty() {
             state.lease_clock_ms = self.view.moment().led_ms;
+        }
+        // A seal changes the fingerprint, so a planned switch gets the final skips of idle logs too.
+        if let Some(skips) = exported.skips.filter(|_| self.known.for_link) {
+            state.skips = skips.encode().into();
         }
         let (incarnation, next, fingerprint) = (log.shown(), log.next_offset, state.fingerprint);
         let continues =

@@ -1,4 +1,4 @@
-//! Claims and producers on the wire, and what the callers of earlier releases would drop.
+//! Claims, producers and ages on the wire, and what the callers of earlier releases would drop.
 
 use quorate_proto::{
     copy::v1 as wire,
@@ -6,6 +6,7 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     Malformed,
+    clock::{Aging, Inherited},
     cursor::{CursorName, Leases},
     level::FormatLevel,
     mirror::Handover,
@@ -67,6 +68,20 @@ pub(super) fn of(update: &wire::LogUpdate, level: FormatLevel) -> Result<Handove
         handover.producers.push(producer(wire).map_err(invalid)?);
     }
     Ok(handover)
+}
+
+/// How the source's log ages, as far as a group at `level` can store that.
+pub(super) fn aging(state: &wire::LogState, level: FormatLevel) -> Result<Aging, ApiError> {
+    if level < FormatLevel::SERVICE {
+        return Ok(Aging::default());
+    }
+    let inherited = (!state.skips.is_empty()).then(|| Inherited::decode(&state.skips)).transpose();
+    let invalid = |why| ApiError::invalid(format!("the skips of a log have {why}"));
+    let table = state.info.as_ref().and_then(|info| info.table);
+    Ok(Aging {
+        inherited: inherited.map_err(invalid)?,
+        expiry_off: table.is_some_and(|table| table.expiry_off),
+    })
 }
 
 /// Refuses to send a caller of release 0.8.0 a table whose keys would never expire in its copy.

@@ -97,6 +97,7 @@ fn source(
     link: &str,
     level: FormatLevel,
 ) -> Result<SourceLog, ApiError> {
+    let aging = handover::aging(&state, level)?;
     let info = state.info.ok_or_else(|| ApiError::invalid("a log's state has no `info`"))?;
     let limits = info.table.map(|table| table.limits.unwrap_or_default());
     let is_empty = info.start_offset == info.next_offset;
@@ -111,6 +112,7 @@ fn source(
         trimmed_timestamp: TimestampMs(if is_empty { info.last_timestamp_ms } else { 0 }),
         writer_epoch: info.writer_epoch.map(WriterEpoch),
         handover,
+        aging,
         lineage: past::lineage_from_wire(ancestors)?,
         // A source that was sealed for a switch is a copy through this same link.
         relayed: keeps_lineage && !["", link].contains(&info.mirror.as_str()),

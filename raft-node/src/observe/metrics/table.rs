@@ -179,6 +179,9 @@ table! {
         "Silence above which the mirror counts as lost; only at a source with a limit";
     LinkLossLimit: Gauge "quorate_link_loss_limit" Seconds ["link"]
         "Unconfirmed time above which the source refuses appends; only at a source with a bound on loss";
+    ClockError: Gauge "quorate_clock_error" Seconds []
+        "How far this node's clock is from the time on which most voters agree; 0 while it is among \
+         them, and absent if there is no such time";
     TlsValid: Gauge "quorate_tls_certificate_valid" Seconds []
         "Time until this node's certificate expires; absent without one";
     CredentialValid: Gauge "quorate_credential_valid" Seconds ["kind"]

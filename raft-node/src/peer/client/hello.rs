@@ -77,6 +77,7 @@ impl PeerClient {
             start: start_frame(self.me.start()),
             ..self.introduction(self.me.frame(to.node_id, 0))
         };
+        let question = self.host.clock().map(|clock| (clock, clock.question()));
         let answer = self.transport.hello(to, request, timeout).await?;
         if !answer.refused.is_empty() {
             return Err(self.refused(to, answer.reason(), answer.refused));
@@ -101,6 +102,9 @@ impl PeerClient {
         let builds = self.host.builds();
         builds.record(to.node_id, answer.build.as_ref()).map_err(CallError::TooOld)?;
         self.refusals.clear(to.node_id);
+        if let Some(((clock, question), wall_ms)) = question.zip(answer.wall_ms) {
+            clock.answered(to.node_id, question, wall_ms);
+        }
         // Frames go to the routed address. A Hello to any other address was only a search for the peer.
         if self.transport.routes.of(to) == *to {
             self.peer(to).greeted.store(true, Ordering::Release);

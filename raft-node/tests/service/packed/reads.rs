@@ -75,6 +75,7 @@ async fn a_log_that_becomes_a_table_stores_plain_batches_and_filters_its_packed_
     send(&mut logs, part.clone()).await.unwrap();
     let cleanup = Some(Cleanup { policy: CleanupPolicy::Compact.into(), ..Default::default() });
     let change = SetTableLimitsRequest {
+        expiry: None,
         name: LOG.into(),
         limits: Some(Default::default()),
         cleanup: Some(CleanupChange { cleanup, retention: None }),

@@ -204,7 +204,16 @@ impl Archived {
                 let group = missing.group;
                 notes.push(format!("--exact adds nothing to group {group}, which was unavailable"));
             }
-            self.add_batches(&next, until_ms, args, logs).await?;
+            let mut extended = logs.clone();
+            if let Some(name) = self.add_batches(&next, until_ms, args, &mut extended).await? {
+                notes.push(format!(
+                    "--exact adds nothing, because the cluster's clock was late: records of {name} \
+                     from after this round are dated before it, so they may be from after --at"
+                ));
+                self.exact_ms = None;
+                return Ok(());
+            }
+            *logs = extended;
             let cut_short = logs.values().filter(|log| {
                 let later = next.log(&log.info.name);
                 let later = later.filter(|later| later.info.incarnation == log.info.incarnation);
@@ -225,13 +234,15 @@ impl Archived {
 
     /// Adds the batches of the round `next` with timestamps up to `until_ms`. The parts of an atomic
     /// append have one timestamp, and may be in a log that this round has created.
+    ///
+    /// It stops at a log whose dates are too early to tell, and returns its name.
     async fn add_batches(
         &self,
         next: &Point,
         until_ms: u64,
         args: &RestoreArgs,
         logs: &mut BTreeMap<String, Log>,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<String>, Error> {
         let mut spans = Vec::new();
         for later in next.logs().filter(|log| args.takes(&log.info)) {
             let name = &later.info.name;
@@ -260,6 +271,10 @@ impl Archived {
         while let Some(block) = blocks.next().await {
             let block = block?;
             let Some(log) = logs.get_mut(&*block.log) else { continue };
+            let first = block.batches.iter().find(|batch| batch.first_offset >= log.offsets.end);
+            if first.is_some_and(|batch| self.is_misdated(&log.info, batch.timestamp_ms)) {
+                return Ok(Some(log.info.name.clone()));
+            }
             for batch in block.batches {
                 // After a later batch or a gap, none follows without a hole.
                 if batch.timestamp_ms > until_ms || batch.first_offset > log.offsets.end {
@@ -274,7 +289,17 @@ impl Archived {
                 log.info.writer_epoch = log.info.writer_epoch.max(batch.writer_epoch);
             }
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// Whether a batch that the restored round lacks is dated well before that round. Mirrors and restores
+    /// bring old batches, so their dates prove nothing.
+    fn is_misdated(&self, log: &quorate_proto::v1::LogInfo, date_ms: u64) -> bool {
+        let header = self.point().header();
+        let earlier = self.point().log(&log.name);
+        let is_new = earlier.is_none_or(|earlier| earlier.info.incarnation != log.incarnation);
+        let is_copied = !log.mirror.is_empty() || (is_new && !log.lineage.is_empty());
+        !is_copied && date_ms.saturating_add(quorate_proto::time::WRONG_MS) < header.requested_ms
     }
 
     /// Adds the rows of a table to its parts, and removes what an earlier run has written.

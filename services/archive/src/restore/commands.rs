@@ -20,6 +20,11 @@ pub(super) fn retention(log: &str, retention: &Retention) -> Option<String> {
     command("log retention", log, options.into_iter().flatten().collect())
 }
 
+/// Turns the expiry of a table's rows on.
+pub(super) fn expiry(table: &str) -> Option<String> {
+    command("log table-limits", table, vec!["--expiry=on".to_owned()])
+}
+
 /// Lets a log serve its expired records from the archive.
 pub(super) fn archive_reads(log: &str) -> String {
     target::qualify(&format!("quorate log archive-reads {} on", shell::operand(log)))

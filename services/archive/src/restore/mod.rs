@@ -22,6 +22,7 @@ mod args;
 mod choice;
 mod commands;
 mod damage;
+mod expiry;
 mod fit;
 mod history;
 mod json;

@@ -156,7 +156,12 @@ impl Plan {
         };
         let id = archive.as_ref().map_or(0, |archive| label::archive(&archive.manifest().id));
         let options = label::options(args);
-        let earlier = target.unfinished(options, id);
+        // Retention matters only when logs are finished, so a later run may ask for it.
+        let mut without_retention = args.clone();
+        without_retention.resume_retention = false;
+        let begun_without = || target.unfinished(label::options(&without_retention), id);
+        let earlier = target.unfinished(options, id).or_else(begun_without);
+        let options = earlier.map_or(options, |earlier| earlier.options);
 
         let (mut logs, mut notes) = (BTreeMap::new(), Vec::new());
         let mut archived = None;

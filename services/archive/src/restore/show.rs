@@ -68,6 +68,15 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
         (logs, false) => format!("stays off for {logs}; --resume-retention turns it on"),
     };
     facts.push(("retention", retention));
+    let expiring = super::expiry::tables(plan).count() as u64;
+    if expiring > 0 {
+        let tables = counted(expiring, "table");
+        let expiry = match plan.resume_retention {
+            true => format!("resumes for {tables}, and may delete restored rows at once"),
+            false => format!("stays off for {tables}; --resume-retention turns it on"),
+        };
+        facts.push(("expiry", expiry));
+    }
     if plan.resumed {
         facts.push(("continues", "an unfinished restore, at the point that it has chosen".into()));
     }
@@ -207,6 +216,9 @@ pub(super) struct Done {
     records: u64,
     bytes: u64,
     seconds: f64,
+    /// Rows of this run that are past their time to live.
+    overdue_rows: u64,
+    /// They also turn on the expiry of rows.
     retention_commands: Vec<String>,
     access_commands: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -226,12 +238,14 @@ pub(super) struct Done {
 impl Done {
     pub fn new(
         plan: &Plan,
-        Copied { records, bytes, seconds }: Copied,
+        Copied { records, bytes, seconds, overdue_rows }: Copied,
         archive_read_commands: Vec<String>,
     ) -> Self {
         let retention = |log: &Log| commands::retention(&log.name, log.info.retention.as_ref()?);
         let off = plan.logs.iter().filter(|_| !plan.resume_retention);
-        let retention_commands = off.filter_map(retention).collect();
+        let tables = super::expiry::tables(plan).filter(|_| !plan.resume_retention);
+        let expiry = tables.filter_map(|log| commands::expiry(&log.name));
+        let retention_commands = off.filter_map(retention).chain(expiry).collect();
         let revocations = plan.principals.iter().flat_map(commands::revocations);
         let grants = plan.principals.iter().filter_map(commands::access);
         let access_commands = revocations.chain(grants).collect();
@@ -247,6 +261,7 @@ impl Done {
             records,
             bytes,
             seconds,
+            overdue_rows,
             retention_commands,
             access_commands,
             principals: None,
@@ -268,6 +283,12 @@ impl Done {
                     records, stay. For a new copy, use another --prefix.\n"
                 .to_owned();
         }
+        if self.overdue_rows > 0 {
+            text += &format!(
+                "Rows that are past their time to live, and are deleted once expiry is on: {}.\n",
+                units::grouped(self.overdue_rows)
+            );
+        }
         text.extend(
             self.principals.iter().map(|copied| format!("\nPrincipals:\n{}", copied.text())),
         );
@@ -284,7 +305,7 @@ impl Done {
             ),
             (
                 "Retention is off. These are the limits at the restored point, and they delete older \
-                 records at once; --dry-run shows how many. To turn it on:",
+                 records and rows at once; --dry-run shows how many records. To turn it on:",
                 &self.retention_commands,
             ),
             (

@@ -22,6 +22,7 @@ use quorate_proto::{
 use super::{
     CONTINUE, UNFINISHED,
     archived::Archived,
+    expiry,
     packer::Packer,
     parts::{self, Kind, Pass},
     placeholders,
@@ -37,6 +38,8 @@ pub(super) struct Copied {
     pub records: u64,
     pub bytes: u64,
     pub seconds: f64,
+    /// Rows that are past their time to live.
+    pub overdue_rows: u64,
 }
 
 /// Why a run has ended early.
@@ -48,6 +51,8 @@ pub(super) struct Stopped {
 
 struct Writer<'a> {
     packer: Packer<'a>,
+    target: &'a Target,
+    output: Output,
     /// By original name, the unfinished logs and the offsets up to which they are packed.
     logs: HashMap<&'a str, (&'a Log, u64)>,
     progress: Progress,
@@ -81,6 +86,8 @@ pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<
     });
     let mut writer = Writer {
         packer,
+        target,
+        output,
         logs,
         progress,
         earlier_bytes,
@@ -291,6 +298,7 @@ impl Writer<'_> {
             part.map_err(refused)?.rows.get_or_insert_default().complete = true;
         }
         self.packer.flush().await.map_err(refused)?;
+        self.copied.overdue_rows = expiry::settle(plan, &self.target.client, self.output).await?;
         for log in logs() {
             let finish = copy::FinishCopy {
                 next_offset: log.offsets.end,

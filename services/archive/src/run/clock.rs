@@ -9,13 +9,10 @@ use std::{
 use futures::{StreamExt, stream::FuturesUnordered};
 use quorate_client::{Client, copy::InspectRequest};
 use quorate_kit::output::{Output, units};
+use quorate_proto::time::{ANSWER_WITHIN, Time};
 
-use super::{archiver::Archiver, problem::warn, timing::ms};
+use super::{archiver::Archiver, problem::warn};
 
-/// Clocks agree if they differ by no more than this, plus the duration of the question.
-const TOLERANCE_MS: u64 = 2000;
-/// A slower answer says too little about a node's clock.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// How often the nodes are asked while this machine's clock is in doubt, and otherwise.
 const ASK_IN_DOUBT: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_secs(60);
@@ -28,40 +25,21 @@ struct Reading {
     answered: Instant,
 }
 
-/// The present lies between these times.
-#[derive(Clone, Copy, Debug)]
-pub struct Time {
-    pub earliest_ms: u64,
-    pub latest_ms: u64,
-}
-
-impl Time {
-    fn own() -> Self {
-        let now_ms = units::now_ms();
-        Self { earliest_ms: now_ms, latest_ms: now_ms + 1 }
-    }
-
-    fn distance_ms(self, other: Self) -> u64 {
-        self.earliest_ms.max(other.earliest_ms).saturating_sub(self.latest_ms.min(other.latest_ms))
-    }
+fn own_time() -> Time {
+    Time::at(units::now_ms())
 }
 
 impl Reading {
     fn now(&self) -> Time {
-        Time {
-            earliest_ms: self.wall_ms.saturating_add(ms(self.answered.elapsed())),
-            // Both summands were rounded down.
-            latest_ms: self.wall_ms.saturating_add(ms(self.asked.elapsed()) + 2),
-        }
+        let since_answer = self.answered.elapsed();
+        Time::reported(self.wall_ms, self.asked.elapsed(), since_answer)
     }
 }
 
 /// A reading with which at least this many agree, including itself.
 fn agreed(readings: &[Reading], votes: usize) -> Option<Reading> {
-    readings.iter().copied().find(|reading| {
-        let agrees = |other: &&Reading| reading.now().distance_ms(other.now()) <= TOLERANCE_MS;
-        readings.iter().filter(agrees).count() >= votes
-    })
+    let clocks: Vec<Time> = readings.iter().map(Reading::now).collect();
+    readings.iter().copied().find(|reading| reading.now().is_backed(&clocks, votes))
 }
 
 #[derive(Default)]
@@ -73,7 +51,7 @@ pub struct Clock {
 
 impl Clock {
     pub fn now(&self) -> Time {
-        let own = Time::own();
+        let own = own_time();
         self.correction(own).unwrap_or(own)
     }
 
@@ -88,7 +66,7 @@ impl Clock {
     }
 
     fn correction(&self, own: Time) -> Option<Time> {
-        Some(self.cluster.get()?.now()).filter(|cluster| cluster.distance_ms(own) > TOLERANCE_MS)
+        Some(self.cluster.get()?.now()).filter(|cluster| !cluster.agrees_with(own))
     }
 
     /// Asks the nodes. If too few answer or agree, the last result stays.
@@ -113,7 +91,7 @@ impl Clock {
         // One node of several never overrules this machine.
         let votes = (readings.len() / 2 + 1).max(nodes.len().min(2));
         self.cluster.set(agreed(&readings, votes).or(self.cluster.get()));
-        let own = Time::own();
+        let own = own_time();
         let correction = self.correction(own);
         if !self.has_warned.replace(correction.is_some())
             && let Some(cluster) = correction
@@ -134,7 +112,7 @@ pub async fn keep_checking(archiver: &Archiver) -> Infallible {
     loop {
         tokio::time::sleep(ASK_IN_DOUBT).await;
         let is_old = clock.cluster.get().is_none_or(|last| last.asked.elapsed() >= ASK_EVERY);
-        if is_old || clock.correction(Time::own()).is_some() {
+        if is_old || clock.correction(own_time()).is_some() {
             clock.check(client, &args.logs, *output).await;
         }
     }

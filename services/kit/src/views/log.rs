@@ -69,6 +69,9 @@ pub struct TableView {
     /// The rows that have a time to live of their own. Left out if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys_with_ttl: Option<NonZeroU64>,
+    /// Rows stay past their time to live. Left out unless they do.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub expiry_off: bool,
     /// The table is a copy that still lacks rows, and can't be read by key.
     pub incomplete: bool,
 }
@@ -85,6 +88,7 @@ impl TableView {
             keep_deletions_ms: limits.and_then(|limits| limits.keep_deletions_ms),
             default_ttl_ms: log.default_ttl_ms(),
             keys_with_ttl: NonZeroU64::new(table.keys_with_ttl),
+            expiry_off: table.expiry_off,
             incomplete: table.incomplete,
         })
     }

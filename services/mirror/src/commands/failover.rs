@@ -57,6 +57,9 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         output.print(&preview_text(&preview, output.color)).unwrap_or_else(|e| output.fail(&e));
     }
     let Preview { link, logs } = &preview;
+    if force && !args.skip_checks {
+        checks::time::refuse_expiry(&client, name).await?;
+    }
     let term = if force { crate::promote(&client, name).await? } else { link.term };
     let end = |l: &LogInfo| {
         json!({

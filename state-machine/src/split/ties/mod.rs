@@ -13,6 +13,7 @@ use crate::{
     level::FormatLevel,
     limits::JOINT_STEP_KEPT_MS,
     types::{LogName, TimestampMs},
+    values::GroupMeta,
 };
 
 const FORM: u8 = 1;
@@ -50,8 +51,8 @@ impl Tie {
         }
     }
 
-    pub(crate) fn has_expired(&self, now: TimestampMs) -> bool {
-        matches!(self, Self::Step { at, .. } if now.0.saturating_sub(at.0) >= JOINT_STEP_KEPT_MS)
+    pub(crate) fn has_expired(&self, group: &GroupMeta) -> bool {
+        matches!(self, Self::Step { at, .. } if group.age_ms(*at) >= JOINT_STEP_KEPT_MS)
     }
 
     fn encode(&self, out: &mut impl Output) {

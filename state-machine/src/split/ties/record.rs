@@ -36,7 +36,7 @@ impl Row {
         };
         let row = session.row(&keys::ties(incarnation))?;
         let mut ties = decode(row.as_deref()).map_err(ViewError::damaged("a log's ties"))?;
-        ties.retain(|tie| !tie.has_expired(session.now()));
+        ties.retain(|tie| !tie.has_expired(&session.group));
         Ok(Some(Self { incarnation, hash: routing_hash(log), ties }))
     }
 

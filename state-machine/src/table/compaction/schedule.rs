@@ -9,11 +9,12 @@ use super::{
 };
 use crate::{
     apply::Session,
+    clock::Ages,
     keys::{self, Key},
-    retention::{AT_ONCE, OnFull, ages::Gains},
+    retention::{AT_ONCE, OnFull},
     table::Table,
     types::{Offset, TimestampMs},
-    values::LogMeta,
+    values::{GroupMeta, LogMeta},
     view::View,
 };
 
@@ -53,10 +54,10 @@ impl RowLimits {
 
     /// When the oldest row of a partition of `bytes` bytes is deleted. As in Kafka, a limit on the
     /// size never takes a partition below it.
-    pub(super) fn due(self, row: Oldest, bytes: u64, gains: &Gains) -> Option<TimestampMs> {
+    pub(super) fn due(self, row: Oldest, bytes: u64, ages: Ages<'_>) -> Option<TimestampMs> {
         match self.max_bytes.is_some_and(|max| bytes.saturating_sub(row.bytes) >= max) {
             true => Some(AT_ONCE),
-            false => self.max_age_ms.map(|age| gains.reaches(row.timestamp, age)),
+            false => self.max_age_ms.map(|age| ages.reaches(row.timestamp, age)),
         }
     }
 }
@@ -79,7 +80,7 @@ pub(crate) fn update<V: View>(
         // As in Kafka, a topic keeps its last record, by which consumers notice the end.
         let kept = Offset(log.next_offset.0.saturating_sub(table.is_topic().into()));
         note_departure(table, Departure { offset: log.start_offset.min(kept), at: session.now() });
-        let due = due(log, &session.group.gains);
+        let due = due(log, &session.group);
         log.table.as_deref_mut()?.state_mut().due = due;
         key(log)
     });
@@ -102,7 +103,7 @@ fn note_departure(table: &mut Table, new: Departure) {
     departures.retain(|departure| first_deletion.is_some_and(|first| first < departure.offset));
 }
 
-fn due(log: &LogMeta, gains: &Gains) -> Option<TimestampMs> {
+fn due(log: &LogMeta, group: &GroupMeta) -> Option<TimestampMs> {
     let table = log.table.as_deref()?;
     let state = adopted_and_complete(log)?;
     let start = log.start_offset;
@@ -116,9 +117,10 @@ fn due(log: &LogMeta, gains: &Gains) -> Option<TimestampMs> {
         return Some(AT_ONCE);
     }
     let departure = state.departures.first().filter(|_| table.compacts());
-    let forgets = departure.map(|first| gains.reaches(first.at, table.limits.keep_deletions_ms));
+    let forgets =
+        departure.map(|first| group.ages().reaches(first.at, table.limits.keep_deletions_ms));
     let bytes = log.stored_bytes() + state.measured_bytes;
-    let deletes = limits.due(state.oldest, bytes, gains).filter(|_| has_rows);
+    let deletes = limits.due(state.oldest, bytes, group.ages_in(&log.aging)).filter(|_| has_rows);
     forgets.into_iter().chain(deletes).min()
 }
 

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     apply::Session,
+    clock::Aging,
     limits::{COMPACTION_STEP_BYTES, COMPACTION_STEP_ROWS},
     table::{Row, Table, pending::Pending, store},
     types::{Incarnation, Offset},
@@ -32,7 +33,7 @@ pub(super) fn step<V: View>(
     if !replaced::remove_before(session, of, table.state_mut(), start)? {
         return Ok(false);
     }
-    let mut sweep = Sweep { session, of, table, start };
+    let mut sweep = Sweep { session, of, table, start, aging: &log.aging };
     // Each part relies on those before it, to count no row that readers don't see.
     Ok(sweep.clear()?
         && sweep.forget_deletions()?
@@ -47,6 +48,7 @@ struct Sweep<'a, 'v, V> {
     table: &'a mut Table,
     /// The start of the table's log.
     start: Offset,
+    aging: &'a Aging,
 }
 
 impl<V: View> Sweep<'_, '_, V> {
@@ -71,7 +73,7 @@ impl<V: View> Sweep<'_, '_, V> {
     /// Forgets the deletions that left the log at least `keep_deletions_ms` ago.
     fn forget_deletions(&mut self) -> Result<bool, ViewError> {
         let keep_ms = self.table.limits.keep_deletions_ms;
-        let is_over = |at| self.session.group.gains.reaches(at, keep_ms) <= self.session.now();
+        let is_over = |at| self.session.group.ages().reaches(at, keep_ms) <= self.session.now();
         let departures = self.table.state_mut().departures.iter();
         let to = departures.rev().find(|departure| is_over(departure.at)).map(|last| last.offset);
         let from = self.table.first_deletion.0;
@@ -108,7 +110,7 @@ impl<V: View> Sweep<'_, '_, V> {
             let bytes = current.map_or(0, |row| row.record.len() as u64);
             state.oldest = Oldest { offset: row.offset, timestamp: row.timestamp, bytes };
             let size = log_bytes + state.measured_bytes;
-            let due = limits.due(state.oldest, size, &self.session.group.gains);
+            let due = limits.due(state.oldest, size, self.session.group.ages_in(self.aging));
             if due.is_none_or(|due| due > self.session.now()) {
                 return Ok(true);
             }

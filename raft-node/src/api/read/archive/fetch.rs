@@ -208,6 +208,7 @@ mod tests {
             copying: None,
             mirroring: Default::default(),
             table: None,
+            expiry_off: false,
             attributes_version: 0,
             lineage: Default::default(),
             attributes: None,

@@ -7,12 +7,14 @@
 //! | `logs` | topics, dead letters, atomic appends, consumer groups, cursors, archive reads |
 //! | `principals` | whether the applications may work at the mirror |
 //! | `runners` | before `mirror extend`: whether the runners may copy the added logs |
+//! | `time` | both sites' clocks, and what would expire at once |
 //! | `transactions` | Kafka's unfinished transactions |
 
 mod logs;
 mod nodes;
 mod principals;
 pub mod runners;
+pub mod time;
 pub mod transactions;
 
 use std::{fmt::Display, time::Duration};
@@ -139,6 +141,8 @@ impl Checks<'_> {
             self.age(&mut report, max_age);
             self.topics(&mut report);
         }
+        self.clocks(&mut report);
+        self.expiry(&mut report).await;
         self.dead_letters(&mut report);
         self.atomic_appends(&mut report);
         self.groups(&mut report).await?;

@@ -33,6 +33,8 @@ const DISK_FILLING: &str = "disk_filling";
 #[derive(Default)]
 pub struct Nodes {
     pub statuses: Vec<StatusResponse>,
+    /// The time on which they agree, less this machine's. It is exact to within [`NODE_TIMEOUT`].
+    pub clock_offset_ms: Option<i64>,
     /// Their addresses.
     silent: Vec<String>,
     /// The caller lacks `observe`.
@@ -65,6 +67,8 @@ impl Nodes {
                 _ => nodes.silent.push(address.clone()),
             }
         }
+        let agreed_ms = nodes.statuses.iter().find_map(|status| status.agreed_time_ms);
+        nodes.clock_offset_ms = agreed_ms.map(|ms| ms.wrapping_sub(units::now_ms()).cast_signed());
         nodes
     }
 
@@ -119,7 +123,14 @@ impl Checks<'_> {
                 format!("the mirror's nodes at {} don't answer", some_of(&mirror.nodes.silent));
             report.warn(what).fix(mirror.command("status"));
         }
-        let elsewhere = [alarms::NODE_DOWN, DISK_FULL, DISK_FILLING, "link_behind", "link_partial"];
+        let elsewhere = [
+            alarms::NODE_DOWN,
+            alarms::CLOCK_WRONG,
+            DISK_FULL,
+            DISK_FILLING,
+            "link_behind",
+            "link_partial",
+        ];
         for alarm in alarms::joined(mirror.nodes.statuses.iter()) {
             if !elsewhere.contains(&alarm.name.as_str()) {
                 let what =

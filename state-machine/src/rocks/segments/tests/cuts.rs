@@ -34,6 +34,7 @@ fn rejoin(node: &mut Node, group: &mut Group, at: u64) {
         handover: Default::default(),
         lineage: Default::default(),
         relayed: false,
+        aging: Default::default(),
     };
     let log = |group: &Group| group.model.reader().unwrap().log(&name("a")).unwrap().unwrap();
     let update = LogUpdate {

@@ -1,12 +1,16 @@
 //! The clocks, behind a trait: simulations and tests provide their own.
 //!
-//! The wall clock stamps records. Ages are proven on CLOCK_BOOTTIME, which keeps running while the
+//! Records are dated by the [time on which the nodes agree](AgreedClock). Ages are proven on CLOCK_BOOTTIME, which keeps running while the
 //! machine is suspended: with a clock that stops, an old answer would look young.
 //!
 //! While a *virtual* machine is suspended, all its clocks stop. Afterwards its host or a time
 //! service corrects its wall clock, and [`SuspendDetector`] notices that.
 
+mod agreed;
+
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+pub use self::agreed::{AgreedClock, Agreement, Question};
 
 /// Time since boot, suspended time included. Only comparable within one machine and boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,10 +53,7 @@ pub trait Clock: Send + Sync + 'static {
     /// The wall clock minus the time since boot. It changes only when the wall clock is set: a time
     /// service that speeds a clock up or slows it down does so with both.
     fn clock_offset(&self) -> ClockOffset {
-        // The two can't be read at the same moment, and the thread may be paused in between.
-        let (before, wall, after) = (self.boot(), self.wall_ms() as i64, self.boot());
-        let ms = |at: BootInstant| at.0.as_millis() as i64;
-        ClockOffset { least_ms: wall - ms(after), most_ms: wall + 1 - ms(before) }
+        ClockOffset::between(self.boot(), self.wall_ms(), self.boot())
     }
 }
 
@@ -61,6 +62,20 @@ pub trait Clock: Send + Sync + 'static {
 pub struct ClockOffset {
     least_ms: i64,
     most_ms: i64,
+}
+
+impl ClockOffset {
+    /// The two clocks can't be read at the same moment, and the thread may be paused in between.
+    fn between(before: BootInstant, wall_ms: u64, after: BootInstant) -> Self {
+        let ms = |at: BootInstant| at.0.as_millis() as i64;
+        Self { least_ms: wall_ms as i64 - ms(after), most_ms: wall_ms as i64 + 1 - ms(before) }
+    }
+
+    /// The least by which the wall clock was set between the two readings, in either direction.
+    fn step_ms(self, other: Self) -> u64 {
+        let gap_ms = self.least_ms.max(other.least_ms) - self.most_ms.min(other.most_ms);
+        gap_ms.try_into().unwrap_or(0)
+    }
 }
 
 /// A wall clock that moves forward by no more than this counts as corrected. So a suspension of

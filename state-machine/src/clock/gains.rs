@@ -1,11 +1,11 @@
-//! How old something is, given its time on the group's clock ([`crate::clock`]).
+//! What a [limited](super::limited) clock has gained.
 //!
 //! That clock runs a tenth fast while it catches up: after an outage, and for as long as the leader's wall clock
 //! is ahead. A week on it would then be fifteen hours short. So the group remembers how much its clock has gained,
 //! and ages leave that out.
 
+use super::{limited::TENTHS_PER_MS, skips::Skip};
 use crate::{
-    clock::TENTHS_PER_MS,
     codec::{Input, Malformed, put_varint},
     types::TimestampMs,
 };
@@ -48,7 +48,7 @@ impl Gains {
 
     /// What the clock shows when something from the time `from` is `age_ms` old, unless it gains more until then.
     /// The result does not fall when `from` rises, so the batches of a log get old in their order.
-    pub(crate) fn reaches(&self, from: TimestampMs, age_ms: u64) -> TimestampMs {
+    pub(super) fn reaches(&self, from: TimestampMs, age_ms: u64) -> TimestampMs {
         // The clock gains at most one in eleven of the milliseconds that it shows.
         let fast_ms = self.0.iter().map(|period| {
             let most_ms = period.tenths.saturating_mul(TENTHS_PER_MS).div_ceil(10);
@@ -56,6 +56,11 @@ impl Gains {
         });
         let gained_ms = fast_ms.fold(0, u64::saturating_add) / TENTHS_PER_MS;
         TimestampMs(from.0.saturating_add(age_ms).saturating_add(gained_ms))
+    }
+
+    /// Each gain as a skip at the end of its period, where it makes nothing seem older.
+    pub(super) fn as_skips(&self) -> impl Iterator<Item = Skip> {
+        self.0.iter().map(|period| Skip::ending(period.until, period.tenths.div_ceil(10)))
     }
 
     /// Appends the stored form.

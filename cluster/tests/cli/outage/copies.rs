@@ -1,0 +1,114 @@
+//! A switch, a promotion and a restore delete nothing that the original site would have kept.
+
+use super::{clock, fill, late_cluster_of_level_14, survivors};
+use crate::{cluster::Cluster, sites::Site};
+
+fn wait_for_copies(mirror: &Site, orders: u64) {
+    mirror.wait("the copies", |site| {
+        site.json(&["log", "describe", "shop/orders"])["next_offset"] == orders
+            && site.json(&["log", "describe", "shop/sessions"])["table"]["keys"] == 2
+    });
+}
+
+#[test]
+fn what_has_outlived_an_outage_survives_a_switch_and_a_promotion_back() {
+    let Some(clock) = clock() else { return };
+    let mut first = Cluster::another(2);
+    fill(&first);
+    clock.set(3);
+    first.restart_in(clock.variables());
+    first.paste_ok("echo c | quorate append shop/orders");
+    // The other site counts the three days, as if it had been running.
+    let mut second = Cluster::another(1);
+    second.ok(&["log", "create", "friday"]);
+    let counts = ("QUORATE_STATE_MAX_CLOCK_JUMP_S", "30d".to_owned());
+    second.restart_in([clock.variables(), vec![counts]].concat());
+    let first = Site::of(first, "");
+    let second = Site::of(second, "");
+
+    let mut runner = second.mirror("dr", &first, "shop/*");
+    wait_for_copies(&second, 3);
+    second.ok(&["drill", "link", "dr", "--from", &first.profile]);
+    second.ok(&["mirror", "switch", "dr", "--from", &first.profile]);
+    assert_eq!(survivors(&second), [2, 3]);
+
+    second.paste_ok("echo d | quorate append shop/orders");
+    wait_for_copies(&first, 4);
+    runner.stop();
+    first.ok(&["mirror", "promote", "dr", "--force"]);
+    assert_eq!(survivors(&first), [2, 4]);
+}
+
+#[test]
+fn misdated_data_survives_a_switch_and_a_mirror_that_would_delete_it_is_refused() {
+    let old = Site::of(late_cluster_of_level_14(), "");
+    let new = Site::with_groups(1);
+    fill(&old);
+    let mut runner = new.mirror("dr", &old, "shop/*");
+    wait_for_copies(&new, 2);
+    new.wait("a drill that names the clock", |site| {
+        let report = site.json(&["drill", "link", "dr", "--from", &old.profile]);
+        report["passed"] == false && report["findings"].to_string().contains("too early")
+    });
+    new.ok(&["mirror", "switch", "dr", "--from", &old.profile]);
+    assert_eq!(survivors(&new), [2, 2]);
+
+    new.paste_ok("echo fresh | quorate append shop/orders");
+    wait_for_copies(&old, 3);
+    runner.stop();
+    let commands: [&[&str]; 3] = [
+        &["mirror", "switch", "dr", "--from", &new.profile],
+        &["mirror", "promote", "dr", "--force"],
+        &["mirror", "delete", "dr", "--keep-copies"],
+    ];
+    for command in commands {
+        let refusal = old.fails(command, 1);
+        for loss in ["2 of the records of shop/orders", "2 of the rows of shop/sessions"] {
+            assert!(refusal.contains(loss), "{refusal}");
+        }
+    }
+    old.ok(&["mirror", "promote", "dr", "--force", "--skip-checks"]);
+}
+
+#[test]
+fn a_drill_fails_if_the_sites_disagree_on_the_time() {
+    let Some(clock) = clock() else { return };
+    let source = Site::with_groups(2);
+    fill(&source);
+    let mut mirror = Cluster::another(1);
+    clock.set(3);
+    mirror.restart_in(clock.variables());
+    let mirror = Site::of(mirror, "");
+    let _runner = mirror.mirror("dr", &source, "shop/*");
+    let report = mirror.json(&["drill", "link", "dr", "--from", &source.profile]);
+    assert_eq!(report["passed"], false);
+    assert!(report["findings"].to_string().contains("ahead of the source's"), "{report}");
+}
+
+#[test]
+fn a_restore_of_misdated_data_keeps_its_point_and_its_rows() {
+    let old = late_cluster_of_level_14();
+    fill(&old);
+    let archive = old.path("archive").to_str().expect("UTF-8").to_owned();
+    let back_up = || old.ok(&["archive", "run", "--to", &archive, "--once"]);
+    back_up();
+    let before_the_accident = jiff::Timestamp::now().to_string();
+    old.ok(&["delete-key", "shop/sessions", "own"]);
+    back_up();
+    let restore = ["restore", "--from", &archive, "--at", &before_the_accident, "--exact", "--yes"];
+
+    let new = Cluster::another(1);
+    let text = new.ok(&restore);
+    assert!(text.contains("the cluster's clock was late"), "{text}");
+    assert!(text.contains("deleted once expiry is on: 2."), "{text}");
+    assert_eq!(survivors(&new), [2, 2]);
+    let command = text.lines().find(|line| line.contains("--expiry=on")).expect("a command");
+    new.paste_ok(command);
+    assert_eq!(survivors(&new), [0, 2]);
+
+    let at_level_14 = [&restore[..], &["--prefix", "saved/"]].concat();
+    let refusal = old.fails(&at_level_14, 1);
+    assert!(refusal.contains("2 of the rows of saved/shop/sessions would expire"), "{refusal}");
+    old.ok(&[&at_level_14[..], &["--resume-retention"]].concat());
+    old.ok(&["put", "saved/shop/sessions", "finished", "x"]);
+}
