@@ -100,6 +100,8 @@ struct Totals {
     checked_bytes: u64,
     passes: u64,
     found: u64,
+    /// The findings that were about lost files.
+    losses: u64,
     repaired: u64,
 }
 
@@ -130,7 +132,9 @@ impl Findings {
                 repaired_ms: None,
                 outcome: "it is looking for an intact copy".to_owned(),
             });
-            self.totals.lock().found += 1;
+            let mut totals = self.totals.lock();
+            totals.found += 1;
+            totals.losses += u64::from(subject.is_lost_file());
         }
     }
 
@@ -167,6 +171,11 @@ impl Findings {
     #[must_use]
     pub fn has_lost_files(&self) -> bool {
         self.history.lock().open.iter().any(|open| open.subject.is_lost_file())
+    }
+
+    /// How often this process has found files lost.
+    pub(super) fn losses(&self) -> u64 {
+        self.totals.lock().losses
     }
 
     /// Damage with which this node might not start again, and what its repair waits for.

@@ -220,6 +220,7 @@ impl Scrubbing {
             runtime::in_place(|| inspection::evict(&dir))?;
             self.scrub.evicted.add(&dir);
         }
+        let losses = self.scrub.repair.findings.losses();
         let disk = match runtime::in_place(|| inspection::of(&state)) {
             Err(error) if error.is_damage() => {
                 state.damage.report(Report::Found(Damage { records: None, error }));
@@ -240,6 +241,11 @@ impl Scrubbing {
                 break;
             }
             if let Some(damage) = checked.damage {
+                // The checkpoint may have been deleted too, which says nothing about the state.
+                self.scrub.repair.check_files().await;
+                if self.scrub.repair.findings.losses() != losses {
+                    break;
+                }
                 state.damage.report(Report::Found(damage));
             }
             self.progress.place = Place::State(group, position.clone());

@@ -79,6 +79,7 @@ fn files_that_would_prevent_a_start_are_reported() {
 fn a_pinned_segment_is_not_used_again_although_it_has_no_other_name() {
     let dir = scratch();
     let store = open(dir.path());
+    fill(&store, 0..1, 10);
     let segment = store.in_use().remove(0);
     let pinned = crate::disk::open_files::pin(File::open(&segment.path).unwrap()).unwrap();
     assert!(!segment.is_reusable(SEGMENT).unwrap());
