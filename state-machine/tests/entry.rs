@@ -221,7 +221,11 @@ fn the_largest_overheads_are_as_stated() {
     };
     let bytes = part.batch.body.plain_len();
     for parts in [1, 2, 64] {
-        let mut entry = EntryBuilder::for_stamp(Stamp { time: TimestampMs(0), tenure: Some(Tenure { term: Term(1), ms: 1 }), trust: Some(Trust { grant_ms: 1 }) });
+        let mut entry = EntryBuilder::for_stamp(Stamp {
+            time: TimestampMs(0),
+            tenure: Some(Tenure { term: Term(1), ms: 1 }),
+            trust: Some(Trust { grant_ms: 1 }),
+        });
         entry.push(&Command::Append(vec![part.clone(); parts]));
         let entry = entry.finish(TimestampMs(0));
         assert_eq!(entry.len(), ENTRY_OVERHEAD + parts * (MAX_PART_OVERHEAD + bytes));

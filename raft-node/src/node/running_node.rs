@@ -36,7 +36,12 @@ use crate::{
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
     placement::PlacementSettings,
-    raft::{compaction::Rule, group::{Group, Role}, open_snapshot, settings::Timing},
+    raft::{
+        compaction::Rule,
+        group::{Group, Role},
+        open_snapshot,
+        settings::Timing,
+    },
     repair::node_files::NodeFiles,
     runtime::{self, Consensus, Edge},
 };

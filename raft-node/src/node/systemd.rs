@@ -86,9 +86,9 @@ async fn feed_watchdog(running: Running) {
         if let Some((config, context)) = running.get() {
             let groups = context.replicas.local_groups();
             let cores = groups.iter().map(|group| runs(group, pause));
+            // A restart would make a loss of files final.
             if runtime::join_all(cores).await.contains(&false)
-// A restart would make the loss final.
-&& !context.repair.findings.has_lost_files()
+                && !context.repair.findings.has_lost_files()
                 && !lacks_space(config, context).await
             {
                 tracing::error!("consensus is stuck; systemd restarts this node if that persists");

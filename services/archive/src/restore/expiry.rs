@@ -23,7 +23,9 @@ pub(super) async fn settle(plan: &Plan, client: &Client, output: Output) -> Resu
         let (copy, _) = client.describe_log(name, &Consistency::linearizable()).await?;
         let overdue = match overdue::rows(client, &copy, units::now_ms()).await {
             Err(error) if error.kind() == ErrorKind::NotAllowed => {
-                output.remark(&format!("without the permission `read`, the overdue rows of {name} can't be counted"));
+                output.remark(&format!(
+                    "without the permission `read`, the overdue rows of {name} can't be counted"
+                ));
                 None
             }
             counted => Some(counted?),
