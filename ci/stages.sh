@@ -94,7 +94,7 @@ stage_scripts() {
   if apt_install shellcheck:shellcheck; then
     shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,licences,rust-tests}.sh ci/test-deps/check.sh \
       deploy/package.sh deploy/packages/kubernetes.sh deploy/systemd/quorate-unit client/python/wheels.sh \
-      ci/tests/*.sh cluster/{prebuilt,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh
+      ci/tests/*.sh cluster/{prebuilt,promises,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
   fi
@@ -356,7 +356,25 @@ stage_mutants() {
   damage_mutant check_skips_batches a_damaged_snapshot_is_never_installed
   damage_mutant repair_not_stored three_replicas_with_damaged_segments_end_up_whole
   damage_mutant replacement_not_replayed a_lone_node_rebuilds_its_state_from_its_raft_log
+  quickstart_mutant stale_leader_read 'did not refuse a linearizable read'
+  quickstart_mutant ack_on_send 'should have the acknowledged record'
+  quickstart_mutant no_leadership_confirmation 'did not refuse a read with a bound'
+  quickstart_mutant ignore_fence 'the old writer was not refused'
 }
+
+# quickstart_mutant FAULT MESSAGE: with this fault in the nodes, the quickstart fails with this message.
+quickstart_mutant() (
+  work=$(mktemp -d)
+  export QUORATE_BIN_DIR=$work QUORATE_RUN_DIR=$work/run QUORATE_BASE_PORT=11501
+  trap 'cluster/down.sh >/dev/null; rm -rf "$work"' EXIT
+  cp "$BIN_DIR/quorate-node-planted" "$work/quorate-node"
+  ln -s "$BIN_DIR/quorate" "$work/quorate"
+  if QUORATE_PLANTED=$1 cluster/quickstart.sh >"$work/output" 2>&1 || ! grep -qF "$2" "$work/output"; then
+    cat "$work/output"
+    die "the quickstart does not find the planted fault $1"
+  fi
+  good "the quickstart finds $1"
+)
 
 # damage_mutant FAULT TEST: the test passes with the planted node, unless that has this fault.
 damage_mutant() {

@@ -170,11 +170,12 @@ node_pid() {
   echo "$pid"
 }
 
+# start_node N [OPTION...]
 start_node() {
   local log
   log=$(node_log "$1")
   # A session of its own: Ctrl-C in the terminal that started the cluster must not stop it.
-  setsid "$BIN_DIR/quorate-node" --config "$(node_config "$1")" </dev/null >>"$log" 2>&1 &
+  setsid "$BIN_DIR/quorate-node" --config "$(node_config "$1")" "${@:2}" </dev/null >>"$log" 2>&1 &
   local pid=$!
   echo "$pid" >"$RUN_DIR/node$1.pid"
   # Otherwise bash prints its own message when the node exits.

@@ -1,17 +1,25 @@
 #!/usr/bin/env bash
-# Starts three nodes on this machine, and shows that killing the leader loses nothing.
+# Starts three nodes on this machine, and checks Quorate's promises on them.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+# shellcheck source=cluster/promises.sh
+source "$ROOT/cluster/promises.sh"
 
 usage() {
   cat <<'TEXT'
 Usage: cluster/quickstart.sh [FILE]
        cluster/quickstart.sh --sites
 
-Builds Quorate, starts three nodes on this machine and appends the lines of FILE to a log. Half way,
-it kills the leader with kill -9. Then it starts that node again, reads the log from each node and
-compares it with FILE. The exit code is 0 if everything was correct. The cluster keeps running.
+Builds Quorate, starts three nodes on this machine, and checks five things:
+
+  1. The lines of FILE are appended while the leader is killed, and every node ends up with all of them.
+  2. A leader that is cut off from its peers acknowledges nothing, and the other two continue.
+  3. A follower answers a read with a staleness bound, and the cut-off node refuses it.
+  4. A new writer fences a log, and the old writer is refused.
+  5. After the network has healed, all replicas are identical.
+
+The exit code is 0 if everything was correct. The cluster keeps running.
 
 If you run it again, it first stops that cluster and deletes its data (.run/ in this repository).
 
@@ -20,7 +28,7 @@ cuts the link, promotes the mirror, rejoins the old site, and compares the repor
 real one. It can run next to the three nodes, and leaves nothing running.
 
 Environment:
-  QUORATE_BASE_PORT  the first port for clients [7101]; nodes use 100 and 200 more for peers and HTTP
+  QUORATE_BASE_PORT  the first port for clients [7101]; peers use 100 and 150 more, and HTTP 200 more
   QUORATE_RUN_DIR    the directory for data and logs [.run in this repository]
   QUORATE_BIN_DIR    run quorate and quorate-node from this directory, instead of building them
   QUORATE_BUILD_PROFILE  the profile to build: release, or dist as in the packages [release]
@@ -40,6 +48,11 @@ default_file() {
   done
 }
 
+wrong() {
+  bad "$*"
+  correct=no
+}
+
 start_cluster() {
   title "Three nodes"
   quorate config local --nodes "$NODES" --dir "$RUN_DIR" --base-port "$BASE_PORT" >/dev/null
@@ -47,7 +60,7 @@ start_cluster() {
   for ((n = 1; n <= NODES; n++)); do start_node "$n"; done
   whole_within 30
   for ((n = 1; n <= NODES; n++)); do
-    good "node $n: clients on $(node_address "$n"), pid $(node_pid "$n")"
+    good "node $n: clients on $(node_address "$n")"
   done
   good "node $(leader) leads"
 }
@@ -75,7 +88,7 @@ other_leader() { new_leader=$(leader) && [[ $new_leader != "$1" ]]; }
 
 append_with_failure() {
   local lines=$1 rate=$2 batch=$3
-  title "Appending $lines lines, and kill -9 half way"
+  title "1. Quorum commits: appending $lines lines, with kill -9 half way"
   quorate log create "$LOG_NAME" >/dev/null
   quorate append "$LOG_NAME" "$FILE" --rate "$rate" --batch-records "$batch" --output json \
     >"$RUN_DIR/append.json" 2>"$RUN_DIR/append.log" &
@@ -100,8 +113,7 @@ append_with_failure() {
   if [[ $have == "$lines" ]]; then
     good "all $lines lines are in the log, each once"
   else
-    bad "the log has $have records, but the file has $lines lines"
-    correct=no
+    wrong "the log has $have records, but the file has $lines lines"
   fi
 }
 
@@ -110,26 +122,27 @@ append_failed() {
   die "appending failed: $1" "look at $RUN_DIR/node*.log"
 }
 
-read_back() {
-  title "Comparing the nodes with the file"
-  start_node "$killed"
-  whole_within 60
-  good "node $killed runs again"
-  # Waits until every replica has caught up, and compares their digests.
+# Waits until every replica has caught up, and compares their digests.
+compare_replicas() {
   if quorate verify --timeout 60s >"$RUN_DIR/verify.log" 2>&1; then
     good "all replicas have caught up and have the same digest"
   else
-    bad "verify: $(tail -n 3 "$RUN_DIR/verify.log")"
-    correct=no
+    wrong "verify: $(tail -n 3 "$RUN_DIR/verify.log")"
   fi
+}
+
+read_back() {
+  start_node "$killed"
+  whole_within 60
+  good "node $killed runs again"
+  compare_replicas
   local n
   for ((n = 1; n <= NODES; n++)); do
     if quorate read "$LOG_NAME" --node "$(node_address "$n")" --consistency eventual |
       cmp -s - <(expected_bytes); then
       good "node $n has exactly the content of the file"
     else
-      bad "node $n has something else than the file"
-      correct=no
+      wrong "node $n has something else than the file"
     fi
   done
 }
@@ -152,7 +165,7 @@ FILE=${1:-$(default_file)}
 correct=yes
 append_pid='' killed='' new_leader='' have=''
 # If this script is interrupted, stop the append. The nodes keep running; down.sh stops them.
-trap '[[ -z $append_pid ]] || kill "$append_pid" 2>/dev/null || true' EXIT
+trap '[[ -z $append_pid ]] || kill "$append_pid" 2>/dev/null || true; end_partition' EXIT
 
 title "Building"
 if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
@@ -177,6 +190,11 @@ batch=$((rate / 50 + 1))
 info "the file: $FILE ($lines lines, $(wc -c <"$FILE") bytes)"
 append_with_failure "$lines" "$rate" "$((batch > 4096 ? 4096 : batch))"
 read_back
+cut_off_leader
+read_with_bound
+fence_writer
+heal_network
+end_partition
 
 title "The cluster now"
 quorate status || correct=no

@@ -8,7 +8,8 @@
 //! - [`mod@ready`]: waits until servers that were started answer, or says why they don't.
 //! - [`Deadline`]: limits such a wait.
 //! - [`forward`]: the core of every proxy.
-//! - [`relay`]: delays or cuts the path to a cluster.
+//! - [`relay`]: delays or cuts the path to a cluster, or between its nodes.
+//! - [`sockets`]: which process is at the other end of a connection.
 //! - [`scratch`]: a folder in memory for the data of tests.
 //! - [`noise()`]: values that are stored uncompressed.
 //! - [`skip()`]: reports a test that this machine can't run.
@@ -30,6 +31,7 @@ pub mod ready;
 pub mod relay;
 pub mod scratch;
 mod skip;
+pub mod sockets;
 pub mod usage;
 
 pub use builder::{Builder, Machine, Membership};

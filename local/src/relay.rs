@@ -1,17 +1,26 @@
-//! A long or broken network path to the client ports of a cluster.
+//! A long or broken network path to the client ports of a cluster, or to its peer ports.
 //!
 //! The relay takes the ports that the nodes advertise, and the nodes listen elsewhere. So the addresses that a client
 //! learns from the cluster lead through the relay too.
 
-use std::{io, net::Ipv4Addr, time::Duration};
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
+use parking_lot::Mutex;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
     task::JoinSet,
 };
 
-use crate::forward::{self, Direction, Policy, Transit};
+use crate::{
+    forward::{self, Direction, Policy, Transit},
+    sockets::Sockets,
+};
 
 /// A node listens this far above the port that it advertises: between the client ports and the peer ports.
 const DIRECT_ABOVE: u16 = 50;
@@ -25,6 +34,9 @@ pub enum Route {
     OneWay,
     /// Everything is held back.
     Cut,
+    /// Everything is held back on the connections to this port of the relay, and on those that this process has
+    /// opened. In front of the peer ports, that cuts off one node.
+    Without { port: u16, pid: u32 },
 }
 
 /// The proxies in front of all nodes. They end when this is dropped.
@@ -41,11 +53,22 @@ impl Relay {
     /// A port is in use.
     pub async fn start(first_port: u16, count: u16) -> io::Result<Self> {
         let route = watch::Sender::new(Route::Open(Duration::ZERO));
+        let sockets = Arc::new(Sockets::default());
         let mut listeners = JoinSet::new();
         for port in first_port..first_port + count {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
-            let path = Path { to: Self::direct_port(port), route: route.subscribe() };
-            listeners.spawn(forward::serve(listener, move |client, _| path.clone().carry(client)));
+            let route = route.subscribe();
+            let sockets = sockets.clone();
+            listeners.spawn(forward::serve(listener, move |client, from| {
+                Path {
+                    from,
+                    port,
+                    route: route.clone(),
+                    sockets: sockets.clone(),
+                    caller: Mutex::default(),
+                }
+                .carry(client)
+            }));
         }
         Ok(Self { route, _listeners: listeners })
     }
@@ -71,17 +94,42 @@ impl Relay {
     }
 }
 
-/// The path to one node.
-#[derive(Clone)]
+/// The path of one connection.
 struct Path {
-    to: u16,
+    from: SocketAddr,
+    /// The relay's port.
+    port: u16,
     route: watch::Receiver<Route>,
+    sockets: Arc<Sockets>,
+    /// The process that was last looked up, and whether it is the caller. A lookup takes milliseconds.
+    caller: Mutex<Option<(u32, bool)>>,
 }
 
 impl Path {
     async fn carry(self, client: TcpStream) -> io::Result<()> {
-        let node = TcpStream::connect((Ipv4Addr::LOCALHOST, self.to)).await?;
+        let node = TcpStream::connect((Ipv4Addr::LOCALHOST, Relay::direct_port(self.port))).await?;
         forward::carry(client, node, &self).await
+    }
+
+    /// A caller that has closed its end can't be told from that process, so it counts as the process.
+    async fn may_be_from(&self, pid: u32) -> io::Result<bool> {
+        if let Some((_, is_caller)) = self.caller.lock().filter(|(known, _)| *known == pid) {
+            return Ok(is_caller);
+        }
+        let socket =
+            self.sockets.caller(self.from, (Ipv4Addr::LOCALHOST, self.port).into()).await?;
+        let is_caller = socket.is_none_or(|socket| socket.belongs_to(pid));
+        *self.caller.lock() = Some((pid, is_caller));
+        Ok(is_caller)
+    }
+
+    async fn passes(&self, route: Route, direction: Direction) -> io::Result<bool> {
+        Ok(match route {
+            Route::Open(_) => true,
+            Route::OneWay => direction == Direction::Requests,
+            Route::Cut => false,
+            Route::Without { port, pid } => port != self.port && !self.may_be_from(pid).await?,
+        })
     }
 }
 
@@ -93,17 +141,21 @@ impl Policy for Path {
     fn transit(&self, _length: usize) -> Transit {
         match *self.route.borrow() {
             Route::Open(round_trip) => Transit { latency: round_trip / 2, ..Transit::default() },
-            Route::OneWay | Route::Cut => Transit::default(),
+            Route::OneWay | Route::Cut | Route::Without { .. } => Transit::default(),
         }
     }
 
     async fn admit(&self, direction: Direction, _chunk: &[u8]) -> bool {
-        let passes = |route: &Route| match route {
-            Route::Open(_) => true,
-            Route::OneWay => direction == Direction::Requests,
-            Route::Cut => false,
-        };
-        self.route.clone().wait_for(passes).await.is_ok()
+        let mut routes = self.route.clone();
+        loop {
+            let route = *routes.borrow_and_update();
+            match self.passes(route, direction).await {
+                Ok(true) => return true,
+                Ok(false) if routes.changed().await.is_ok() => {}
+                // Both ends see the connection closed.
+                Ok(false) | Err(_) => return false,
+            }
+        }
     }
 }
 
@@ -142,6 +194,14 @@ mod tests {
         assert!(tokio::time::timeout(round_trip, client.read_u8()).await.is_err());
         relay.set(Route::Open(Duration::ZERO));
         assert_eq!(client.read_u8().await?, 3);
+
+        for (port, pid) in [(ports.first(), u32::MAX), (0, std::process::id())] {
+            relay.set(Route::Without { port, pid });
+            client.write_u8(4).await?;
+            assert!(tokio::time::timeout(round_trip, node.read_u8()).await.is_err());
+            relay.set(Route::Without { port: 0, pid: u32::MAX });
+            assert_eq!(node.read_u8().await?, 4);
+        }
         Ok(())
     }
 }

@@ -369,6 +369,9 @@ pub struct DelayArgs {
     /// The time that a request and its answer take together
     #[arg(long, value_name = "TIME", default_value = "100ms", value_parser = units::parse_duration)]
     pub round_trip: Duration,
+    /// For cluster/quickstart.sh, and not stable: delay nothing, and cut off the nodes that stdin names
+    #[arg(long, hide = true, conflicts_with = "round_trip")]
+    pub scripted: bool,
 }
 
 fn parse_bucket(text: &str) -> Result<String, String> {

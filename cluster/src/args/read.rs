@@ -89,6 +89,9 @@ pub struct ReadArgs {
     /// has not moved away. It may miss appends that were acknowledged with --ack all-applied
     #[arg(long, conflicts_with_all = ["consistency", "bookmark"])]
     pub unconfirmed: bool,
+    /// If the node can't prove that its answer is fresh enough, fail instead of waiting
+    #[arg(long, conflicts_with_all = ["follow", "unconfirmed"])]
+    pub no_wait: bool,
     /// Read from this node only
     #[arg(long, value_name = "ADDRESS")]
     pub node: Option<String>,

@@ -28,6 +28,7 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     let client = sdk::client(global)?;
     let consistency = match args.unconfirmed {
         true => Consistency::eventual().on_unmet(OnUnmet::ServeAndMark),
+        false if args.no_wait => required(args.consistency, args.bookmark).on_unmet(OnUnmet::Fail),
         false => required(args.consistency, args.bookmark),
     };
     let mut read = client.read(&args.log).consistency(consistency);

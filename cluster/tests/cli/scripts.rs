@@ -1,6 +1,7 @@
 //! The scripts that start and stop a cluster.
 
 use std::{
+    net::TcpStream,
     path::{Path, PathBuf},
     process::Output,
 };
@@ -69,12 +70,24 @@ fn quickstart_and_down() {
         "node 2 has exactly the content of the file",
         "node 3 has exactly the content of the file",
         "have the same digest",
+        "is cut off, and refuses a linearizable read",
+        "but neither committed nor acknowledged it",
+        "and the writer continued there",
+        "proves an age of at most ",
+        "refuses the same read",
+        "answers an eventual read, and says that it may be ",
+        "with epoch 1, is refused",
+        "each has exactly the acknowledged records",
         "Everything was correct.",
     ] {
         assert!(message.contains(part), "no {part:?} in {message}");
     }
     assert!(text(&output.stderr).is_empty(), "{}", text(&output.stderr));
     assert_eq!(scripts.running(), 3, "the cluster keeps running");
+    for peer_port in (100..103).map(|above| scripts.ports.first() + above) {
+        assert!(TcpStream::connect(("127.0.0.1", peer_port)).is_ok());
+        assert!(TcpStream::connect(("127.0.0.1", peer_port + 50)).is_err(), "behind the relay");
+    }
 
     let down = scripts.run("down.sh", &[]);
     assert!(text(&down.stdout).contains("stopped 3 of 3 nodes"), "{down:?}");

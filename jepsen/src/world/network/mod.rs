@@ -10,7 +10,6 @@
 //! Held data is not lost: as after packet loss, TCP delivers it when the link is healed, unless the
 //! connection was closed by then.
 
-mod caller;
 pub(crate) mod firewall;
 pub mod hosts;
 pub mod lab;
@@ -49,7 +48,7 @@ enum Kind {
 #[derive(Debug, Default)]
 struct Shared {
     links: Mutex<BTreeMap<(Caller, Node), Arc<Link>>>,
-    sockets: caller::Sockets,
+    sockets: quorate_local::sockets::Sockets,
     /// The machine of each process.
     pids: Mutex<BTreeMap<u32, Node>>,
 }

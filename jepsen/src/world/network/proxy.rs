@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    Shared,
+    Caller, Shared,
     link::{Condition, Gate, Link, Way},
 };
 
@@ -38,9 +38,10 @@ async fn connection(
     shared: &Shared,
 ) -> std::io::Result<()> {
     let local = stream.local_addr()?;
-    let Some(caller) = shared.sockets.caller(from, local, &shared.pids()).await? else {
-        return Ok(());
-    };
+    let pids = shared.pids();
+    let Some(socket) = shared.sockets.caller(from, local).await? else { return Ok(()) };
+    let owner = pids.into_iter().find(|(pid, _)| socket.belongs_to(*pid));
+    let caller = owner.map_or(Caller::Clients, |(_, node)| Caller::Node(node));
     let link = shared.link(caller, node);
     let mut condition = link.watch();
     // If packets are dropped, the handshake does not reach the other side.

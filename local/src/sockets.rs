@@ -1,18 +1,18 @@
 //! Finds the process at the other end of a local connection.
 
-use std::{collections::BTreeMap, fs, io, net::SocketAddr, sync::Arc, time::Instant};
+use std::{fs, io, net::SocketAddr, sync::Arc, time::Instant};
 
-use quorate_jepsen_core::ids::Node;
 use tokio::{sync::Mutex, task::spawn_blocking};
 
-use super::Caller;
+/// The inode of a socket that no process has open any more.
+const CLOSED: u64 = 0;
 
 /// The kernel's table of sockets.
 ///
 /// Reading it takes milliseconds, so connections that wait at the same time share one reading.
 /// With one for each, callers on a busy machine time out and reconnect faster than they are served.
 #[derive(Debug, Default)]
-pub(super) struct Sockets(Mutex<Option<Reading>>);
+pub struct Sockets(Mutex<Option<Reading>>);
 
 #[derive(Debug)]
 struct Reading {
@@ -33,27 +33,33 @@ impl Sockets {
         Ok(last.insert(Reading { began, table }).table.clone())
     }
 
-    /// Finds the caller of a connection by the inode of its socket. `None` if that is closed already.
-    pub(super) async fn caller(
-        &self,
-        from: SocketAddr,
-        to: SocketAddr,
-        pids: &BTreeMap<u32, Node>,
-    ) -> io::Result<Option<Caller>> {
-        Ok(inode(&self.table().await?, from, to).map(|inode| owner(inode, pids)))
+    /// The calling end of a connection. `None` if that is closed already.
+    ///
+    /// # Errors
+    /// The kernel's table can't be read.
+    pub async fn caller(&self, from: SocketAddr, to: SocketAddr) -> io::Result<Option<Socket>> {
+        Ok(inode(&self.table().await?, from, to)
+            .filter(|inode| *inode != CLOSED)
+            .map(|inode| Socket { inode }))
     }
 }
 
-fn owner(inode: u64, pids: &BTreeMap<u32, Node>) -> Caller {
-    let wanted = format!("socket:[{inode}]");
-    let holds = |pid: u32| {
+/// One end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Socket {
+    inode: u64,
+}
+
+impl Socket {
+    /// Whether this process has it open. It is false for the processes of other users.
+    #[must_use]
+    pub fn belongs_to(self, pid: u32) -> bool {
+        let wanted = format!("socket:[{}]", self.inode);
         let Ok(files) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
         files
             .flatten()
             .any(|file| fs::read_link(file.path()).is_ok_and(|to| to.as_os_str() == &*wanted))
-    };
-    let node = pids.iter().find(|(pid, _)| holds(**pid)).map(|(_, node)| Caller::Node(*node));
-    node.unwrap_or(Caller::Clients)
+    }
 }
 
 /// An address as in `/proc/net/tcp`: hexadecimal, and the IP in the byte order of the machine.
@@ -84,7 +90,7 @@ mod tests {
         let earlier = sockets.table().await.unwrap();
         let busy = sockets.0.lock().await;
         let (first, second, ()) =
-            futures::join!(sockets.table(), sockets.table(), async { drop(busy) });
+            tokio::join!(biased; sockets.table(), sockets.table(), async { drop(busy) });
         let first = first.unwrap();
         assert!(Arc::ptr_eq(&first, &second.unwrap()));
         assert!(!Arc::ptr_eq(&first, &earlier));
@@ -97,11 +103,10 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let from = stream.local_addr().unwrap();
         let to = stream.peer_addr().unwrap();
-        let here = BTreeMap::from([(1, Node(2)), (process::id(), Node(7))]);
-        assert_eq!(sockets.caller(from, to, &here).await.unwrap(), Some(Caller::Node(Node(7))));
-        let elsewhere = BTreeMap::from([(u32::MAX, Node(2))]);
-        assert_eq!(sockets.caller(from, to, &elsewhere).await.unwrap(), Some(Caller::Clients));
+        let socket = sockets.caller(from, to).await.unwrap().unwrap();
+        assert!(socket.belongs_to(process::id()));
+        assert!(!socket.belongs_to(1) && !socket.belongs_to(u32::MAX));
         let nobody = SocketAddr::from(([127, 0, 0, 1], 1));
-        assert_eq!(sockets.caller(nobody, to, &here).await.unwrap(), None);
+        assert_eq!(sockets.caller(nobody, to).await.unwrap(), None);
     }
 }
