@@ -8,8 +8,8 @@
 source "$ROOT/ci/rust-tests.sh"
 
 # The quickest failure first.
-SHORT=(format scripts workflows licences python-lints alerts lints build rust go python typescript conformance kafka
-  manual faults simulation)
+LINTS=(format shell-lints workflows licences python-lints go-lints typescript-lints lints)
+SHORT=(scripts alerts build rust go python typescript conformance kafka manual faults simulation)
 LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
   basic-faults installed archive sites recovery swarm soak
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades kubernetes dist install)
@@ -80,7 +80,7 @@ all_tests_are_modules() {
   done < <(find . -name target -prune -o -name node_modules -prune -o -path '*/tests/main.rs' -print)
 }
 
-# ---- the short tier -----------------------------------------------------------------------------
+# ---- the lints ----------------------------------------------------------------------------------
 
 stage_format() {
   # A toolchain of rustup's minimal profile lacks rustfmt and clippy.
@@ -90,16 +90,15 @@ stage_format() {
   all_tests_are_modules
 }
 
-stage_scripts() {
+stage_shell_lints() {
   if apt_install shellcheck:shellcheck; then
     shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,licences,rust-tests}.sh ci/test-deps/check.sh \
       deploy/package.sh deploy/packages/kubernetes.sh deploy/systemd/quorate-unit client/python/wheels.sh \
-      ci/tests/*.sh cluster/{prebuilt,promises,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh
+      ci/tests/*.sh cluster/{prebuilt,promises,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh \
+      .cargo/rustc-for-tests
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
   fi
-  local script
-  for script in ci/tests/*.sh; do [[ ! -x $script ]] || "$script"; done
 }
 
 stage_workflows() {
@@ -112,7 +111,9 @@ stage_licences() { ci/licences.sh "${WORKSPACES[@]}"; }
 
 stage_python_lints() { client/python/lint.sh; }
 
-stage_alerts() { ci/observe/check.sh --optional; }
+stage_go_lints() { client/go/check.sh --lint; }
+
+stage_typescript_lints() { client/typescript/check.sh --lint; }
 
 stage_lints() {
   cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
@@ -124,6 +125,15 @@ stage_lints() {
   bench/kafka/check.sh
   services/kafka/clients/check.sh --lint
 }
+
+# ---- the short tier -----------------------------------------------------------------------------
+
+stage_scripts() {
+  local script
+  for script in ci/tests/*.sh; do [[ ! -x $script ]] || "$script"; done
+}
+
+stage_alerts() { ci/observe/check.sh --optional; }
 
 stage_build() {
   build_tests

@@ -12,13 +12,15 @@ source "$ROOT/ci/lanes.sh"
 
 usage() {
   cat <<TEXT
-Usage: ci/test.sh [STAGE...]           the short tier, which CI runs; fixed seeds
-       ci/test.sh --full [STAGE...]    the short and the long tier; fresh seeds
+Usage: ci/test.sh [STAGE...]           the short tier of the tests; fixed seeds
+       ci/test.sh --lints              formatting, lints and type checks; CI runs them, and then the short tier
+       ci/test.sh --full [STAGE...]    the lints, the short and the long tier; fresh seeds
        ci/test.sh FILTER               the Rust tests whose names contain FILTER; takes cargo test's options
 
 Each stage can run alone, and installs and builds what it needs. Nothing is retried. With a FILTER, only the test
 programs that have such a test are built.
 
+  lints        ${LINTS[*]}
   short tier   ${SHORT[*]}
   long tier    ${LONG[*]}
   on request   ${ON_REQUEST[*]}
@@ -42,7 +44,7 @@ Exit codes: 0 passed, 1 a stage failed or a skip was not declared, 2 wrong argum
 TEXT
 }
 
-is_stage() { [[ " ${SHORT[*]} ${LONG[*]} ${ON_REQUEST[*]} " == *" $1 "* ]]; }
+is_stage() { [[ " ${LINTS[*]} ${SHORT[*]} ${LONG[*]} ${ON_REQUEST[*]} " == *" $1 "* ]]; }
 
 # Whether the data of all test clusters that run at once fits into /dev/shm.
 has_memory_for_data() {
@@ -55,7 +57,11 @@ has_memory_for_data() {
 full=no stages=("${SHORT[@]}") seed=${QUORATE_SEED:-1} cargo_arguments=()
 case ${1:-} in
   -h | --help) usage; exit 0 ;;
-  --full) full=yes stages+=("${LONG[@]}") seed=${QUORATE_SEED:-$SRANDOM}; shift ;;
+  --lints)
+    (($# == 1)) || { echo "--lints takes no arguments; see --help" >&2; exit 2; }
+    set -- "${LINTS[@]}"
+    ;;
+  --full) full=yes stages=("${LINTS[@]}" "${SHORT[@]}" "${LONG[@]}") seed=${QUORATE_SEED:-$SRANDOM}; shift ;;
 esac
 if (($#)) && [[ $full == no ]] && ! is_stage "$1"; then
   stages=(rust) cargo_arguments=("$@")
@@ -103,7 +109,6 @@ for stage in "${stages[@]}"; do
   plain "$RESULTS/$stage.log" | awk '/ panicked at / { lines = 4 } lines-- > 0' | tail -n 40 | cut -c -400
 done
 
-title "Rust tests"
 totals=$(plain_log | awk '
   /^test .* \.\.\. FAILED$/ { print }
   /^test result: / { passed += $4; failed += $6; ignored += $8 }
@@ -111,8 +116,10 @@ totals=$(plain_log | awk '
   /^ +Summary \[.* run: / { sub(/.*\] /, ""); passed += $4; failed += $1 - $4 }
   /^SKIPPED ignored: / { ignored++ }
   END { printf "total: %d passed, %d failed, %d skipped\n", passed, failed, ignored }')
-echo "$totals"
-if ((${#cargo_arguments[@]})) && [[ $failed == no && $totals == 'total: 0 passed, 0 failed, 0 skipped' ]]; then
+if [[ $totals != 'total: 0 passed, 0 failed, 0 skipped' ]]; then
+  title "Rust tests"
+  echo "$totals"
+elif ((${#cargo_arguments[@]})) && [[ $failed == no ]]; then
   warn "no test ran: check the filter, or see --help for the names of the stages"
 fi
 

@@ -14,9 +14,10 @@ cp "$ROOT"/cluster/{lib,prebuilt,test}.sh "$ROOT/cluster/prebuilt.txt" "$WORK/cl
 ln -s /bin/true "$WORK/cluster/setup.sh"
 mkfifo "$WORK/meeting"
 cat >"$WORK/ci/stages.sh" <<'SCRIPT'
-SHORT=(build left last right) LONG=() ON_REQUEST=() BLOCKING=(build) DECLARED_SKIPS=()
+LINTS=(format) SHORT=(build left last right) LONG=() ON_REQUEST=() BLOCKING=(build) DECLARED_SKIPS=()
 LANES=('left last' right)
 step() { [[ ${FAIL:-} != "$1" ]]; [[ ${SKIP:-} != "$1" ]] || skipped "$1" why; echo "the end of $1"; }
+stage_format() { step format; }
 stage_build() { step build; }
 # Each of these two waits for the other.
 stage_left() { timeout 60 sh -c 'echo >meeting'; step left; }
@@ -28,6 +29,12 @@ script=$WORK/ci/test.sh
 run 0 "$script"
 for stage in build left last right; do prints "the end of $stage"; done
 good "lanes run side by side"
+
+does_not_print 'the end of format'
+run 1 env FAIL=format "$script" --lints
+does_not_print 'the end of build'
+run 1 env FAIL=format "$script" --full
+good "the lints run with --lints and --full, and not with the short tier"
 
 for stage in left right; do
   run 1 env FAIL=$stage "$script"

@@ -20,6 +20,7 @@ checkout() {
   echo "fn main() { println!(\"I am $1\"); }" >"$dir/src/main.rs"
   cat >"$dir/ci/test.sh" <<'SCRIPT'
 #!/bin/sh -e
+if [ "$*" = --lints ]; then echo 'the lints ran'; exit "${LINTS_CODE:-0}"; fi
 cargo build --offline
 target/debug/tiny
 eval "$*"
@@ -39,6 +40,12 @@ run 0 "$WORK/a clone/.ci/run"
 prints 'I am one'
 does_not_print Compiling
 good "an equal checkout at another path compiles nothing"
+
+run 1 env LINTS_CODE=1 "$one"
+prints 'the lints ran'
+does_not_print 'I am one'
+run 0 env LINTS_CODE=1 "$one" true
+good "the lints come first and can fail the run, unless it has arguments"
 
 run 0 "$two"
 prints 'I am two'

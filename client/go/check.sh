@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Every check of the Go client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with
-# three real nodes. With --cross, it only compiles the client for another system.
+# Tests the Go client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with three real
+# nodes. With --lint, it only lints the client, and with --cross, it only compiles it for another system.
 set -euo pipefail
 if [[ -n ${QUORATE_BIN_DIR:-} ]]; then QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd); fi
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -19,13 +19,16 @@ if [[ ${1:-} == --cross ]]; then
   exit
 fi
 
-title 'gofmt'
-unformatted=$(gofmt -l .)
-[[ -z $unformatted ]] || { echo "run gofmt -w on: $unformatted" >&2; exit 1; }
+if [[ ${1:-} == --lint ]]; then
+  title 'gofmt'
+  unformatted=$(gofmt -l .)
+  [[ -z $unformatted ]] || { echo "run gofmt -w on: $unformatted" >&2; exit 1; }
 
-# With -race as the tests, so that the dependencies are compiled once.
-title 'go vet'
-go vet -race ./...
+  # With -race as the tests, so that the dependencies are compiled once.
+  title 'go vet'
+  go vet -race ./...
+  exit
+fi
 
 title 'go test'
 [[ -n ${QUORATE_BIN_DIR:-} ]] || skipped go-nodes 'QUORATE_BIN_DIR is not set'

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Every check of the TypeScript client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests
+# Tests the TypeScript client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests
 # with a real gateway and three real nodes. With --browser, it also tests in Chromium, and all ways to install.
+# With --lint, it only lints the client.
 set -euo pipefail
 if [[ -n ${QUORATE_BIN_DIR:-} ]]; then QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd); fi
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -23,8 +24,11 @@ fi
 title 'types'
 npm run --silent build
 
-title 'eslint'
-npm run --silent lint
+if [[ ${1:-} == --lint ]]; then
+  title 'eslint'
+  npm run --silent lint
+  exit
+fi
 
 title 'npm install'
 if [[ ${1:-} == --browser ]]; then ./install-check.sh --all; else ./install-check.sh; fi
