@@ -136,7 +136,7 @@ class Cluster:
         self.wait_for_voters(3)
 
     def start_secured(self) -> None:
-        """The three commands of docs/security.md."""
+        """The three commands of docs/operating/security.md."""
         first = self.home / "node1"
         self.env["QUORATE_PROFILE"] = str(first / "profile.toml")
 

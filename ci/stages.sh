@@ -318,7 +318,7 @@ stage_long_archive() {
   build_tests
   # Enough rounds for the archive to get an index.
   fault_suite archive --passes 15 --restores 50
-  # With the archiver's default interval, these measure the recovery points in docs/backup.md.
+  # With the archiver's default interval, these measure the recovery points in docs/recovery/backup.md.
   fault_suite archive --scenarios all-disks,follower,lagging-follower,leader --every-ms 5000
   local peer=$TARGET_DIR/peers/seaweedfs-$SEAWEEDFS_VERSION
   if [[ ! -x $peer/bin/weed ]]; then
@@ -410,7 +410,7 @@ stage_dist() {
   check_packages env QUORATE_BIN_DIR="$TARGET_DIR/dist"
 }
 
-# The command in docs/installing.md, on the last commit. It reads none of the repository's configuration.
+# The command in docs/operating/installing.md, on the last commit. It reads none of the repository's configuration.
 stage_install() {
   local work
   work=$(mktemp -d)

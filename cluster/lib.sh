@@ -131,7 +131,7 @@ progress_line() {
 # Before the first build, warns that it takes long.
 first_build() {
   ! compgen -G "$BIN_DIR/deps/quorate_node-*" >/dev/null || return 0
-  info "the first build compiles over 300 packages; docs/building.md says how long that takes"
+  info "the first build compiles over 300 packages; docs/internals/building.md says how long that takes"
 }
 
 build() {

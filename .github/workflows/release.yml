@@ -1,4 +1,4 @@
-# Builds what users download, and attaches it to a draft release. docs/releasing.md has the steps around it.
+# Builds what users download, and attaches it to a draft release. docs/internals/releasing.md has the steps around it.
 # Started by hand on a branch, it only builds, and keeps the files as artifacts of the run.
 name: release
 
@@ -78,5 +78,5 @@ jobs:
         run: |
           sha256sum -- quorate* >SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Quorate ${GITHUB_REF_NAME#v}" \
-            --notes "See docs/CHANGELOG.md before you upgrade, and docs/installing.md for the files." \
+            --notes "See docs/CHANGELOG.md before you upgrade, and docs/operating/installing.md for the files." \
             quorate* SHA256SUMS

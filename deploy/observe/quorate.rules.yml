@@ -1,4 +1,4 @@
-# Alerts for Quorate; docs/monitoring.md says how to load them.
+# Alerts for Quorate; docs/operating/monitoring.md says how to load them.
 #
 # They expect a scrape every 15 seconds, the job names `quorate` for nodes and `quorate-services` for services,
 # and a label `cluster` on each target if there is more than one cluster. Groups of different clusters would
@@ -18,7 +18,7 @@ groups:
           description: >-
             Prometheus can't reach any node. Either all of them have stopped, and nobody can append or read,
             or the network between them and Prometheus is interrupted. Start the nodes again: nothing that was
-            acknowledged is lost. See docs/recovery.md#when-something-is-lost.
+            acknowledged is lost. See docs/recovery/README.md#when-something-is-lost.
 
       # A leader that can't be scraped still commits: as long as the commit index rises, there is one.
       - alert: QuorateNoLeader
@@ -34,7 +34,7 @@ groups:
           description: >-
             Appends and linearizable reads of this group fail, because a majority of its voters is stopped or
             can't reach each other. Start the missing nodes, or repair the network between them; `quorate
-            status` names who is missing. See docs/recovery.md#when-something-is-lost.
+            status` names who is missing. See docs/recovery/README.md#when-something-is-lost.
 
       # With placement, a group whose nodes are all down has no series at all.
       - alert: QuorateGroupsDown
@@ -49,7 +49,7 @@ groups:
           description: >-
             The logs of these groups are unavailable, unless their nodes are only missing from the targets of
             Prometheus. `quorate status` names the groups and their nodes. See
-            docs/scaling.md#when-something-fails.
+            docs/operating/scaling.md#when-something-fails.
 
       - alert: QuorateDiskStalled
         expr: max by (cluster, instance) (quorate_alarm{name="disk_stalled"}) == 1
@@ -59,7 +59,7 @@ groups:
           summary: A node's disk hangs
           description: >-
             The node stores nothing, and counts as down. Check the disk and the kernel's log. See
-            docs/recovery.md#when-something-is-lost.
+            docs/recovery/README.md#when-something-is-lost.
 
       # Most nodes have to agree, because a node that is cut off sees all other zones as down.
       - alert: QuorateZoneDown
@@ -71,7 +71,7 @@ groups:
           description: >-
             Its replicas are not rebuilt in other zones if that would spread their groups worse. `quorate
             status` names the zone. Restore it. Replace its nodes only if their disks are lost permanently.
-            See docs/scaling.md#when-something-fails.
+            See docs/operating/scaling.md#when-something-fails.
 
       - alert: QuorateDataDamaged
         expr: quorate_damage_unrepaired > 0
@@ -81,7 +81,7 @@ groups:
           summary: Node {{ $labels.instance }} has found damaged data that is not repaired
           description: >-
             `quorate status` shows what the repair waits for. Start the nodes that are down, and don't remove or
-            rebuild any. See docs/damage.md#when-no-intact-copy-is-found.
+            rebuild any. See docs/recovery/damage.md#when-no-intact-copy-is-found.
 
       - alert: QuorateDamageRepaired
         expr: quorate_alarm{name="damage_repaired"} == 1
@@ -90,7 +90,7 @@ groups:
           summary: Node {{ $labels.instance }} reports a repair of damaged data
           description: >-
             `quorate status` names the node that had the damage. Check its disk and memory. See
-            docs/damage.md#what-you-see.
+            docs/recovery/damage.md#what-you-see.
 
       # Waits for the repair, which begins after ten minutes. The range bridges a change of leader.
       - alert: QuorateVotersMissing
@@ -101,7 +101,7 @@ groups:
           summary: Groups have lacked voters for half an hour
           description: >-
             Placement has not rebuilt their replicas yet. `quorate placement` shows the progress or the
-            obstacle of each repair. See docs/scaling.md#watch-it.
+            obstacle of each repair. See docs/operating/scaling.md#watch-it.
 
       # The range bridges the attempts of a move that keeps failing.
       - alert: QuoratePlacementBlocked
@@ -111,7 +111,7 @@ groups:
         annotations:
           summary: Replicas have been unable to move for half an hour
           description: >-
-            `quorate placement` shows each obstacle. See docs/scaling.md#watch-it.
+            `quorate placement` shows each obstacle. See docs/operating/scaling.md#watch-it.
 
       - alert: QuorateZoneMajority
         expr: max by (cluster) (max_over_time(quorate_alarm{name="zone_majority"}[2m])) == 1
@@ -121,7 +121,7 @@ groups:
           summary: The loss of one zone would stop groups
           description: >-
             `quorate status` names the zone and the groups. Add nodes until three zones are equally large. See
-            docs/members.md#zones.
+            docs/operating/members.md#zones.
 
       - alert: QuorateClockWrong
         expr: max by (cluster) (max_over_time(quorate_alarm{name="clock_wrong"}[2m])) == 1
@@ -161,7 +161,7 @@ groups:
           description: >-
             Only {{ $value }} voters keep up with the leader, which is just enough for a majority. Start the
             missing node again, or replace it if its disk is lost; `quorate status` names it. See
-            docs/recovery.md#when-something-is-lost.
+            docs/recovery/README.md#when-something-is-lost.
 
       - alert: QuorateNodeDown
         expr: up{job="quorate"} == 0
@@ -172,7 +172,7 @@ groups:
           description: >-
             The process has ended, its machine is down, or Prometheus can't reach its HTTP port. The last line
             of the node's log and its exit code say why it ended, for example a full disk (74) or a replica
-            that differs from the others (74, then 78). See docs/operating.md#exit-codes.
+            that differs from the others (74, then 78). See docs/operating/nodes.md#exit-codes.
 
       # A counter is reset only when its process restarts.
       - alert: QuorateNodeRestarts
@@ -182,7 +182,7 @@ groups:
           summary: Node {{ $labels.instance }} has restarted {{ $value }} times in half an hour
           description: >-
             Something ends the node again and again, and its supervisor starts it. The last line before each
-            end in the node's log says why. See docs/operating.md#exit-codes.
+            end in the node's log says why. See docs/operating/nodes.md#exit-codes.
 
       - alert: QuorateLeaderChanges
         expr: |
@@ -195,7 +195,7 @@ groups:
           description: >-
             Appends pause at each election. The network between the nodes loses messages, or their machines
             stand still for longer than followers wait for a heartbeat. Look for overloaded machines first; if
-            they can't be helped, let followers wait longer. See docs/sizing.md#failover-time.
+            they can't be helped, let followers wait longer. See docs/operating/sizing.md#failover-time.
 
       - alert: QuorateMixedVersions
         expr: count by (cluster) (count by (cluster, version) (quorate_build_info)) > 1
@@ -206,7 +206,7 @@ groups:
           description: >-
             An upgrade was begun and not finished. Until all nodes run the new release, the groups stay at
             their old format level, and calls that need the new one are refused. Upgrade the other nodes, or
-            go back. See docs/upgrading.md#node-by-node.
+            go back. See docs/operating/upgrading.md#node-by-node.
 
   - name: quorate-appends
     interval: 15s
@@ -223,7 +223,7 @@ groups:
           description: >-
             The leaders take appends and can't say in time whether they took effect. Usually a majority of the
             disks is too slow or stuck, or the leader keeps changing. Look at the time of syncs on each node,
-            and at `quorate status`. See docs/appending.md#retries for what the clients may do.
+            and at `quorate status`. See docs/applications/appending.md#retries for what the clients may do.
 
       - alert: QuorateAppendsRefused
         expr: increase(quorate_admission_refused_total[2m]) > 0
@@ -234,7 +234,7 @@ groups:
           description: >-
             Clients send more than the cluster can write, and have to try again. Refused appends had no
             effect. Find out whether a disk has become slow, or a client sends more than usual and needs a
-            limit. See docs/sizing.md#overload.
+            limit. See docs/operating/sizing.md#overload.
 
       - alert: QuorateSlowSyncs
         expr: histogram_quantile(0.99, rate(quorate_log_store_sync_duration_seconds_bucket[5m])) > 0.1
@@ -246,7 +246,7 @@ groups:
             One in a hundred writes to the Raft log takes longer than that. If this is the leader or happens
             on a majority of the nodes, every append waits for it. Look for other programs that use the disk,
             for a file system mounted with `discard`, and for errors of the disk. See
-            docs/sizing.md#disk-space.
+            docs/operating/sizing.md#disk-space.
 
       - alert: QuorateTableNearlyFull
         expr: max by (cluster, group) (quorate_table_fullest_ratio) > 0.9
@@ -256,7 +256,7 @@ groups:
           summary: A table in group {{ $labels.group }} uses more than 90% of its limit
           description: >-
             At its limit on bytes or keys, it refuses new rows. `quorate log list` shows the tables. Delete keys,
-            let them expire, or raise the limit on bytes with `quorate log table-limits`. See docs/tables.md#size.
+            let them expire, or raise the limit on bytes with `quorate log table-limits`. See docs/applications/tables.md#size.
 
   - name: quorate-replicas
     interval: 15s
@@ -275,7 +275,7 @@ groups:
             The node runs, but lacks entries that the others committed over two minutes ago. A new node, or
             one that was away for long, first has to copy the state: then wait. Otherwise its disk or its
             processors can't keep up, or the leader can't reach it; the node's log and `quorate status` say
-            which. See docs/monitoring.md#the-status-page.
+            which. See docs/operating/monitoring.md#the-status-page.
 
       # Not the age itself: that also rises while nobody reads, because nobody needs a proof then.
       - alert: QuorateReadsStale
@@ -295,7 +295,7 @@ groups:
             This replica can't prove in time that its state is young enough, so it refuses reads or marks the
             answers as older. It is behind, has lost contact with its leader, or clients ask for less than a
             round trip to the leader. Send readers to other replicas until it has caught up. See
-            docs/reading.md#how-fresh.
+            docs/applications/reading.md#how-fresh.
 
       - alert: QuorateConfirmedEntriesLost
         expr: increase(quorate_peer_lost_confirmed_total[15m]) > 0
@@ -305,7 +305,7 @@ groups:
           description: >-
             Node {{ $labels.instance }}, the leader, found that the disk of another node has lost what was
             written to it, so a later failure could lose acknowledged records. The leader's log names the
-            node. Stop that node and rebuild it. See docs/recovery.md#rebuild-a-node.
+            node. Stop that node and rebuild it. See docs/recovery/README.md#rebuild-a-node.
 
       - alert: QuorateNodeRefused
         expr: sum by (cluster) (increase(quorate_peer_refused_callers_total[15m])) > 0
@@ -315,7 +315,7 @@ groups:
           description: >-
             A node was started with a copied, restored or emptied data directory, after it was removed, or
             with the configuration of another cluster. It stays out, and the last line of its log says what to
-            do. See docs/recovery.md#when-something-is-lost.
+            do. See docs/recovery/README.md#when-something-is-lost.
 
   # Only the leader of group 0 reports these metrics. The range of a minute bridges a change of leader.
   - name: quorate-archives
@@ -333,7 +333,7 @@ groups:
             If the cluster were lost now, a restore would lack the records of that period. The archiver is down,
             or can't write to its store; its log gives the reason. If the archive is retired, run `quorate
             --profile FILE --no-env archive forget {{ $labels.archive }}` with the profile of the cluster
-            {{ $labels.cluster }}. See docs/backup.md#alarms.
+            {{ $labels.cluster }}. See docs/recovery/backup.md#alarms.
 
       - alert: QuorateArchiveGap
         expr: max by (cluster, archive) (max_over_time(quorate_archive_gaps[1m])) > 0
@@ -343,7 +343,7 @@ groups:
           description: >-
             Records were trimmed or expired before they were archived, and can't be restored. `quorate archive
             status` lists their logs and offsets. Fix the cause, then run `quorate archive accept-gap URL`. See
-            docs/backup.md#alarms.
+            docs/recovery/backup.md#alarms.
 
       - alert: QuorateArchiveDamaged
         expr: max by (cluster, archive) (max_over_time(quorate_archive_damaged[1m])) > 0
@@ -353,7 +353,7 @@ groups:
           description: >-
             A restore may fail until the archiver has completed a new full copy, which it starts automatically.
             `quorate archive verify` lists the affected logs. Check the store, and what else writes to it. See
-            docs/backup.md#alarms.
+            docs/recovery/backup.md#alarms.
 
       - alert: QuorateArchiveUnverified
         expr: max by (cluster) (max_over_time(quorate_alarm{name="archive_unverified"}[1m])) == 1
@@ -362,7 +362,7 @@ groups:
           summary: An archive can't be read back
           description: >-
             A restore may fail too. `quorate archive status` shows the error. Check the permission to read
-            objects, and rules that move them to cold storage. See docs/backup.md#alarms.
+            objects, and rules that move them to cold storage. See docs/recovery/backup.md#alarms.
 
       - alert: QuorateArchiveForgotten
         expr: max by (cluster) (max_over_time(quorate_alarm{name="archive_forgotten"}[1m])) == 1
@@ -371,7 +371,7 @@ groups:
           summary: An archive that seems retired holds records back from retention
           description: >-
             `quorate status` names it. Run its archiver with `--alarm-after`, or `quorate archive forget NAME`.
-            See docs/backup.md#alarms.
+            See docs/recovery/backup.md#alarms.
 
       - alert: QuorateTopicCopiedInPart
         expr: max by (cluster, name) (max_over_time(quorate_alarm{name=~"archive_partial|link_partial"}[1m])) == 1
@@ -380,7 +380,7 @@ groups:
           summary: An archive or a link covers only some partitions of a topic ({{ $labels.name }})
           description: >-
             A restore or a failover would lack the other partitions. The status of the archive or the link names
-            the topic, and the command that adds them. See docs/whole-topics.md#extend-a-partial-archive-or-link.
+            the topic, and the command that adds them. See docs/recovery/whole-topics.md#extend-a-partial-archive-or-link.
 
   - name: quorate-links
     interval: 15s
@@ -399,7 +399,7 @@ groups:
           description: >-
             Bounded and linearizable reads of them fail, and a forced promotion would lose the missing records.
             The runner is down, or can't reach one of the sites; `quorate mirror status` gives the reason. See
-            docs/sites.md#failures.
+            docs/recovery/sites.md#failures.
 
       - alert: QuorateLinkSilent
         expr: max by (cluster, link) (quorate_link_silence_seconds > quorate_link_silence_limit_seconds)
@@ -409,7 +409,7 @@ groups:
           summary: The source of link {{ $labels.link }} has no contact with its mirror
           description: >-
             New records have no copy at the other site. That site or the runner is down, or the runner can't reach
-            every node here. See docs/sites.md#failures.
+            every node here. See docs/recovery/sites.md#failures.
 
       - alert: QuorateLinkDiverged
         expr: max by (cluster) (max_over_time(quorate_alarm{name="link_diverged"}[1m])) == 1
@@ -418,7 +418,7 @@ groups:
           summary: A mirror has stopped, because its source went back in time
           description: >-
             The mirror may have acknowledged records that the source has lost. `quorate mirror status` shows how
-            to continue with either history. See docs/lineage.md#a-source-that-went-back-in-time.
+            to continue with either history. See docs/recovery/lineage.md#a-source-that-went-back-in-time.
 
       - alert: QuorateLinkSkippedRecords
         expr: max by (cluster) (max_over_time(quorate_alarm{name="link_skipped"}[1m])) == 1
@@ -427,7 +427,7 @@ groups:
           summary: A mirror has skipped records that expired before they were copied
           description: >-
             Keep records at the source for longer than any outage of the link. `quorate mirror status` counts
-            them. See docs/sites.md#failures.
+            them. See docs/recovery/sites.md#failures.
 
       - alert: QuorateLinkRefusesAppends
         expr: max by (cluster, link) (quorate_link_unconfirmed_seconds > quorate_link_loss_limit_seconds)
@@ -437,7 +437,7 @@ groups:
           summary: Appends to the logs of link {{ $labels.link }} are refused, because its mirror is behind
           description: >-
             They resume when the mirror has caught up. Start the runner, or repair the network between the sites.
-            See docs/sites.md#failures.
+            See docs/recovery/sites.md#failures.
 
       - alert: QuorateLinkNotRejoined
         expr: max by (cluster, link) (quorate_link_role{role="forced"}) == 1
@@ -448,7 +448,7 @@ groups:
           description: >-
             Its logs have no mirror, and the other site may still accept appends. When that site is reachable, run
             `quorate --profile FILE --no-env mirror rejoin LINK --from OTHER_PROFILE --save-lost DIR` with the
-            profile of the cluster {{ $labels.cluster }}. See docs/sites.md#failures.
+            profile of the cluster {{ $labels.cluster }}. See docs/recovery/sites.md#failures.
 
   - name: quorate-services
     interval: 15s
@@ -474,7 +474,7 @@ groups:
           summary: The {{ $labels.service }} service at {{ $labels.instance }} is down
           description: >-
             Its process has exited, or doesn't listen at this address. The last lines of its log say why.
-            Start it again, and check that it has `--metrics`. See docs/monitoring.md#when-a-service-fails.
+            Start it again, and check that it has `--metrics`. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceHangs
         expr: |
@@ -496,7 +496,7 @@ groups:
           description: >-
             Scrapes time out, so the process is frozen or starved of processors or memory, or its machine is
             off or cut off. Check the machine, and restart the service. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       # With service discovery, a deleted pod is no target that could be down.
       - alert: QuorateServiceGone
@@ -513,7 +513,7 @@ groups:
           description: >-
             Its pod was deleted or can't be scheduled; `kubectl describe` on its deployment or stateful set
             says why. If it was removed on purpose, this alert ends after an hour. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       # If the service knows the cause, the alert for that cause fires instead. The same holds for the next
       # rule.
@@ -537,7 +537,7 @@ groups:
           description: >-
             It runs and reports no failure, so it waits for something that neither answers nor fails, such as
             a disk or a store. Its log shows what it did last. Check that, and restart the service. A wrong
-            clock on its machine has the same effect. See docs/monitoring.md#when-a-service-fails.
+            clock on its machine has the same effect. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceNotReady
         expr: |
@@ -551,7 +551,7 @@ groups:
           description: >-
             It has not finished starting or stopping, or it is a Kafka gateway without its lease. Load
             balancers send it no clients. Its log says what it waits for. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceCredentialFile
         expr: quorate_service_problem{cause="credential_file"} == 1
@@ -562,7 +562,7 @@ groups:
           description: >-
             A file with a token, a certificate, a key or the bucket's keys is missing, unreadable or invalid.
             The service's log names it. Replace the file; the service reads it again automatically. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceCertificateExpired
         expr: quorate_service_problem{cause="certificate_expired"} == 1
@@ -573,7 +573,7 @@ groups:
           description: >-
             The service's log names the file. Issue a new certificate with `quorate cert client`, and replace
             the certificate and its key; the service reads them again automatically. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceCredentialsRefused
         expr: quorate_service_problem{cause=~"cluster_credentials|other_site_credentials"} == 1
@@ -586,7 +586,7 @@ groups:
           description: >-
             It has expired, was revoked, or belongs to another cluster. At the site that refuses it, create a
             token with `quorate access token` or a certificate with `quorate cert client`, and replace the
-            file; the service reads it again automatically. See docs/monitoring.md#when-a-service-fails.
+            file; the service reads it again automatically. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceLacksPermission
         expr: quorate_service_problem{cause=~"cluster_permissions|other_site_permissions"} == 1
@@ -596,7 +596,7 @@ groups:
           summary: The {{ $labels.service }} service at {{ $labels.instance }} lacks a permission ({{ $labels.cause }})
           description: >-
             The service's log names its principal and the action. Allow that action with `quorate access`; the
-            service continues automatically. See docs/monitoring.md#when-a-service-fails.
+            service continues automatically. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceClusterUnreachable
         expr: quorate_service_problem{cause="cluster_unreachable"} == 1
@@ -607,7 +607,7 @@ groups:
           description: >-
             The cluster, or a Raft group that the service needs, doesn't answer in time. If `quorate status`
             shows a problem, fix that first. Otherwise check the network from the service's machine, its
-            `--endpoints` and its `--ca`. See docs/monitoring.md#when-a-service-fails.
+            `--endpoints` and its `--ca`. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceOtherSiteUnreachable
         expr: quorate_service_problem{cause="other_site_unreachable"} == 1
@@ -618,7 +618,7 @@ groups:
           description: >-
             That site, or a Raft group of it, doesn't answer in time. Run `quorate status` there, and check
             the network between the sites and the addresses in that site's profile. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateStoreCredentialsRefused
         expr: quorate_service_problem{cause="store_credentials"} == 1
@@ -629,7 +629,7 @@ groups:
           description: >-
             Nothing is archived. The keys have expired or were revoked, or they don't allow access to the
             bucket or the directory. Put valid keys into the credentials file, which the archiver reads again
-            automatically, or correct the permissions. See docs/monitoring.md#when-a-service-fails.
+            automatically, or correct the permissions. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateStoreUnreachable
         expr: quorate_service_problem{cause="store_unreachable"} == 1
@@ -640,7 +640,7 @@ groups:
           description: >-
             Nothing is archived. The store doesn't answer in time, or fails requests; the archiver's log has
             the error. Check the store and the network. The archiver continues automatically. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateStoreFull
         expr: quorate_service_problem{cause="store_full"} == 1
@@ -650,7 +650,7 @@ groups:
           summary: The {{ $labels.service }} service at {{ $labels.instance }} has found the archive's store full
           description: >-
             Nothing is archived. Add disk space or raise the quota, and don't delete the archive's objects by
-            hand. The archiver continues automatically. See docs/monitoring.md#when-a-service-fails.
+            hand. The archiver continues automatically. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceFoundDamage
         expr: quorate_service_problem{cause="damage"} == 1
@@ -660,7 +660,7 @@ groups:
           summary: The {{ $labels.service }} service at {{ $labels.instance }} has found damaged data
           description: >-
             The service's log names the data. `quorate status` shows damage in the cluster, and `quorate
-            archive verify` shows damage in an archive. See docs/monitoring.md#when-a-service-fails.
+            archive verify` shows damage in an archive. See docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceFailing
         expr: quorate_service_problem{cause="other"} == 1
@@ -670,7 +670,7 @@ groups:
           summary: The {{ $labels.service }} service at {{ $labels.instance }} keeps failing
           description: >-
             The failure has none of the causes that the other alerts name. The service's log describes it. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
       - alert: QuorateServiceCredentialExpires
         expr: quorate_service_credential_expiry_timestamp_seconds - time() < 14 * 86400
@@ -682,7 +682,7 @@ groups:
             expires in {{ $value | humanizeDuration }}
           description: >-
             After that, its connections fail. Renew it and replace the files; the service reads them again
-            automatically. See docs/rotation.md#a-client-certificate.
+            automatically. See docs/operating/rotation.md#a-client-certificate.
 
       - alert: QuorateServiceCredentialExpiresNow
         expr: quorate_service_credential_expiry_timestamp_seconds - time() < 2 * 86400
@@ -694,7 +694,7 @@ groups:
             expires within two days
           description: >-
             After that, its connections fail. Renew it now and replace the files; the service reads them again
-            automatically. See docs/rotation.md#a-client-certificate.
+            automatically. See docs/operating/rotation.md#a-client-certificate.
 
       - alert: QuorateServiceRestarts
         expr: changes(quorate_service_start_timestamp_seconds[30m]) > 2
@@ -706,7 +706,7 @@ groups:
           description: >-
             It keeps exiting, and its supervisor starts it again. The last line before each exit in its log
             says why. If there is none, check its limit on memory. See
-            docs/monitoring.md#when-a-service-fails.
+            docs/operating/monitoring.md#when-a-service-fails.
 
   - name: quorate-consumers
     interval: 15s
@@ -728,7 +728,7 @@ groups:
           description: >-
             Its consumers have stopped, are stuck at a record, or are too slow. `quorate topic lag
             {{ $labels.topic }}` shows the lag. Start or add consumers, or delete the group if it is retired.
-            See docs/lag.md#when-lag-grows.
+            See docs/operating/lag.md#when-lag-grows.
 
       # This covers Kafka's groups too. It waits longer than the rule above, which names them.
       - alert: QuorateCursorLagGrowing
@@ -746,7 +746,7 @@ groups:
           description: >-
             Its workers or consumers have stopped, or are too slow. `quorate cursor list LOG` and the console
             show the cursors. Start or add workers, or delete the cursor if it is retired. See
-            docs/lag.md#when-lag-grows.
+            docs/operating/lag.md#when-lag-grows.
 
       - alert: QuorateConsumerLagIncomplete
         expr: max by (cluster, reason) (quorate_kafka_consumer_lag_incomplete) == 1
@@ -757,7 +757,7 @@ groups:
           description: >-
             For `permission`, allow the gateway's principal `view:*`. For `unavailable`, `quorate status`
             shows which Raft group is down. For `limit`, delete retired groups and topics. See
-            docs/lag.md#limits.
+            docs/operating/lag.md#limits.
 
   - name: quorate-access
     interval: 15s
@@ -770,7 +770,7 @@ groups:
           summary: The certificate of node {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
           description: >-
             After that, neither the other nodes nor clients can connect to it. Renew the certificate and copy
-            both files to the node, which reloads them automatically. See docs/security.md#renewing.
+            both files to the node, which reloads them automatically. See docs/operating/security.md#renewing.
 
       - alert: QuorateCertificateExpiresNow
         expr: quorate_tls_certificate_valid_seconds < 2 * 86400
@@ -781,7 +781,7 @@ groups:
           description: >-
             The node drops out of the cluster then, and if the others were set up on the same day, so do they.
             Renew the certificate now and copy both files to the node, which reloads them automatically.
-            See docs/security.md#renewing.
+            See docs/operating/security.md#renewing.
 
       - alert: QuorateCredentialExpires
         expr: min by (cluster, kind) (quorate_credential_valid_seconds) > 0
@@ -791,7 +791,7 @@ groups:
           summary: A {{ $labels.kind }} in use expires in {{ $value | humanizeDuration }}
           description: >-
             After that, the program that uses it is refused. `quorate status` names it, and prints the commands
-            that replace it. See docs/rotation.md#alarms.
+            that replace it. See docs/operating/rotation.md#alarms.
 
       - alert: QuorateCredentialExpiresNow
         expr: min by (cluster, kind) (quorate_credential_valid_seconds) > 0 < 2 * 86400
@@ -801,7 +801,7 @@ groups:
           summary: A {{ $labels.kind }} in use expires within two days
           description: >-
             After that, the program that uses it is refused. `quorate status` names it, and prints the commands
-            that replace it. See docs/rotation.md#alarms.
+            that replace it. See docs/operating/rotation.md#alarms.
 
       - alert: QuorateCredentialExpired
         expr: max by (cluster) (max_over_time(quorate_alarm{name="credential_expired"}[5m])) == 1
@@ -810,7 +810,7 @@ groups:
           summary: A program is refused because its token or certificate has expired
           description: >-
             `quorate status` names it while the program keeps trying, and the node's log does so afterwards.
-            See docs/rotation.md#alarms.
+            See docs/operating/rotation.md#alarms.
 
       - alert: QuorateNodesNotTrusted
         expr: increase(quorate_tls_handshakes_failed_total{port="peer"}[2m]) > 0
@@ -822,7 +822,7 @@ groups:
             TLS handshakes at the port for other nodes keep failing. A certificate has expired, the two nodes
             trust different authorities, or the clock of one of them is far off. The node's log names the
             caller and the reason; `quorate cert check` finds certificates that don't fit together. See
-            docs/security.md#certificates.
+            docs/operating/security.md#certificates.
 
       - alert: QuoratePortOpen
         expr: count by (cluster, port) (quorate_plaintext_accepted{port=~"client|peer"} == 1)
@@ -833,4 +833,4 @@ groups:
           description: >-
             What is sent there can be read on the way. If the cluster has no principals either, everybody who
             reaches the port can read, append and delete. Close the cluster, or keep the ports in a network of
-            your own and remove this rule. See docs/security.md#closing-a-running-cluster.
+            your own and remove this rule. See docs/operating/security.md#closing-a-running-cluster.

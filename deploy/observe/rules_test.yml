@@ -1,6 +1,6 @@
 # What each alert fires on, and what it doesn't. `check.sh` runs these tests.
 #
-# A sample is 15 seconds, as in docs/monitoring.md. `5x3` are four samples of 5, `0+2x3` are 0 2 4 6, `_x3` are
+# A sample is 15 seconds, as in docs/operating/monitoring.md. `5x3` are four samples of 5, `0+2x3` are 0 2 4 6, `_x3` are
 # three scrapes without a value, and `stale` is what a failed scrape leaves. Most tests ask for everything that
 # fires, so they also fail if another alert does.
 rule_files: [quorate.rules.yml]

@@ -131,7 +131,7 @@ UNIT
 
 # ---- tarball ------------------------------------------------------------------------------------
 
-# The oldest glibc that a release runs with: that of Debian 12, as docs/installing.md says.
+# The oldest glibc that a release runs with: that of Debian 12, as docs/operating/installing.md says.
 OLDEST_GLIBC=2.36
 
 check_tarball() {

@@ -60,7 +60,7 @@ some limits before they send a request, and then report the name in the first co
 *Replicated* limits are checked when a command is applied, with the same result on every node. The others are
 checked by the node that receives the request.
 
-This page is generated from `state-machine/src/limits.rs` ([how](../developing.md#the-manual)).
+This page is generated from `state-machine/src/limits.rs` ([how](../internals/developing.md#the-manual)).
 
 | limit | value | name in a refusal | replicated | meaning |
 |---|--:|---|---|---|
@@ -169,13 +169,13 @@ fn the_reference_page_of_errors_is_the_table() {
 
 Every failed call carries an `ErrorDetail` (in `grpc-status-details-bin`) with a kind, a human-readable message,
 whether to retry, and the *effect*: `NONE` (the call changed nothing and never will), `APPLIED` (it took
-effect) or `UNKNOWN`. [Appending](../appending.md#retries) explains when a retry is safe.
+effect) or `UNKNOWN`. [Appending](../applications/appending.md#retries) explains when a retry is safe.
 
 The table shows the usual retry, effect and gRPC code of each kind. A write that fails after it was proposed, for
 example because the leader changed, has the effect `UNKNOWN`, and the gRPC code `ABORTED` instead of
 `UNAVAILABLE`.
 
-This page is generated from `log.proto` and `proto/src/refusals.rs` ([how](../developing.md#the-manual)).
+This page is generated from `log.proto` and `proto/src/refusals.rs` ([how](../internals/developing.md#the-manual)).
 
 | kind | meaning | what to do | retry | effect | gRPC code |
 |---|---|---|---|---|---|
@@ -201,14 +201,14 @@ This page is generated from `log.proto` and `proto/src/refusals.rs` ([how](../de
 #[test]
 fn the_reference_page_of_http_is_the_table() {
     let mut page = "\
-# HTTP
+# Health endpoints
 
 The endpoint at `listen.http`, for scrapers, probes and load balancers. It reveals nothing secret and changes
 nothing. It speaks TLS if the node has certificates, does not authenticate callers, and belongs on the operators'
 network. A path with parameters refuses unknown ones with 400.
 
-[Monitoring](../monitoring.md#load-balancers) explains which path a load balancer should use. This page is generated from
-`raft-node/src/observe/http/mod.rs` ([how](../developing.md#the-manual)).
+[Monitoring](../operating/monitoring.md#load-balancers) explains which path a load balancer should use. This page is generated from
+`raft-node/src/observe/http/mod.rs` ([how](../internals/developing.md#the-manual)).
 
 "
     .to_owned();
@@ -220,7 +220,7 @@ network. A path with parameters refuses unknown ones with 400.
             .expect("a String takes everything");
     }
     assert!(page.matches("GET /").count() > 5, "the table was not found: {page}");
-    hold("http.md", &page);
+    hold("health.md", &page);
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn the_reference_page_of_alarms_is_the_table() {
 Conditions that need an operator's attention. The same list is on the status page (`http://NODE/`), in `quorate status`, at \
                     `/alarms`, in the `Status` call and in the metric `quorate_alarm`. An alarm is raised when its cause has \
                     lasted for the time in the table, and clears automatically when the cause is gone. This page is generated \
-                    from `raft-node/src/alarms/alarm.rs` ([how](../developing.md#the-manual)).
+                    from `raft-node/src/alarms/alarm.rs` ([how](../internals/developing.md#the-manual)).
 
 | alarm | level | after | when | what to do |
 |---|---|--:|---|---|

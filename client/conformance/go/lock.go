@@ -8,7 +8,7 @@ import (
 	"quorate"
 )
 
-// The example in docs/locks.md.
+// The example in docs/applications/locks.md.
 func withLock(ctx context.Context, client *quorate.Client, name string, step func(token uint64) (bool, error)) error {
 	log := "_locks/" + name
 	_, err := client.CreateLog(ctx, log, quorate.CreateOptions{IfAbsent: true})

@@ -1,4 +1,4 @@
-"""The example in docs/locks.md."""
+"""The example in docs/applications/locks.md."""
 
 import asyncio
 import json

@@ -23,7 +23,7 @@ import quorate
 from cluster import Cluster
 
 PACKAGE = Path(quorate.__file__).parent
-PAGES = [Path(__file__).parents[1] / "README.md", Path(__file__).parents[3] / "docs" / "python.md"]
+PAGES = [Path(__file__).parents[1] / "README.md", Path(__file__).parents[3] / "docs/applications/python.md"]
 
 
 def examples() -> Iterator[doctest.DocTest]:

@@ -150,7 +150,7 @@ const COMMANDS: &str = "\
 The output of `quorate COMMAND --help` for each command. Every command also accepts the *Global options*, which
 are listed once, at the top.
 
-This page is generated; [Developing](../developing.md#the-manual) says how.
+This page is generated; [Developing](../internals/developing.md#the-manual) says how.
 ";
 
 /// A command and its subcommands, each with a heading.
@@ -227,7 +227,7 @@ fn every_name_in_the_table_of_clients_exists_in_that_client() {
         let is_comment = |line: &&str| line.trim_start().starts_with("//");
         text.lines().filter(|line| !is_comment(line)).collect::<Vec<_>>().join("\n")
     });
-    let page = fs::read_to_string(root().join("docs/clients.md")).expect("the page");
+    let page = fs::read_to_string(root().join("docs/applications/clients.md")).expect("the page");
     let rows: Vec<_> = page.lines().filter(|line| line.starts_with('|')).skip(2).collect();
     assert!(rows.len() > 10, "the table was not found");
     for row in rows {

@@ -26,7 +26,7 @@ fn shell_blocks(page: &str) -> Vec<String> {
 
 #[test]
 fn the_commands_on_the_page_about_reading_work() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reading.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/applications/reading.md");
     let blocks = shell_blocks(&fs::read_to_string(page).expect("the page is there"));
     assert_eq!(blocks.len(), 1, "{blocks:?}");
     assert!(blocks[0].lines().count() > 5, "{}", blocks[0]);

@@ -209,7 +209,7 @@ fn the_command_is_stopped_when_the_cluster_is_silent() {
 #[test]
 fn the_examples_in_the_manual_are_those_of_the_conformance_tests() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = fs::read_to_string(root.join("docs/locks.md")).unwrap();
+    let page = fs::read_to_string(root.join("docs/applications/locks.md")).unwrap();
     for (language, file) in [
         ("rust,ignore", "client/examples/conformance/lock.rs"),
         ("python", "client/conformance/python/lock.py"),

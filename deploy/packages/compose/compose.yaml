@@ -1,7 +1,7 @@
 # Three nodes on one machine, the gateway for HTTP and Kafka, Prometheus and the board in Grafana: for a first look, and
 # for the tests of programs. There is no TLS and no authentication: the containers here can use the nodes, and every
 # user of this machine can use the gateway.
-# See docs/containers.md.
+# See docs/applications/containers.md.
 name: quorate
 
 x-quorate: &quorate

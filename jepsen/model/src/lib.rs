@@ -1,4 +1,4 @@
-//! An explicit-state model of proven age (docs/life-of-a-read.md), small enough to search completely.
+//! An explicit-state model of proven age (docs/internals/life-of-a-read.md), small enough to search completely.
 //!
 //! There are three nodes; node [`READER`] answers reads from what it has applied. Raft itself is assumed
 //! to be correct, as far as it matters here: an append is acknowledged by a quorum that has seen no later

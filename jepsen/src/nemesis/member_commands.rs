@@ -1,4 +1,4 @@
-//! Changes of members with the commands of docs/members.md, which work on any site.
+//! Changes of members with the commands of docs/operating/members.md, which work on any site.
 //!
 //! In each of them, one node joins and one leaves. The site keeps its size and its zones, so no
 //! change depends on an earlier one. The machine that is left over serves the next change.

@@ -191,7 +191,7 @@ pub struct Node {
 /// A follower that hears nothing from its leader waits for `election_max_ms` (the lease, during
 /// which it also votes for nobody) and then for a random time between `election_min_ms` and
 /// `election_max_ms` before it starts an election. With the defaults that is 625 to 800 ms, so that
-/// appends continue within a second after a leader was lost (docs/sizing.md).
+/// appends continue within a second after a leader was lost (docs/operating/sizing.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Raft {

@@ -179,7 +179,7 @@ fn disks_that_no_move_can_relieve_are_named() {
     assert!(unrelieved(&world)[0].starts_with("the disk of node 1 is above its limit of 80 %"));
 }
 
-/// docs/sizing.md quotes what this prints.
+/// docs/operating/sizing.md quotes what this prints.
 #[test]
 fn a_hundred_nodes_get_even_shares_of_512_groups() {
     let mut world = World::new(3, 100, 3, 512, 1);

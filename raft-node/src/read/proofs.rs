@@ -1,4 +1,4 @@
-//! What a replica can prove about the age of its state. `docs/life-of-a-read.md` explains the rule.
+//! What a replica can prove about the age of its state. `docs/internals/life-of-a-read.md` explains the rule.
 //!
 //! Pure: the clock is passed in. A *proof* states that everything acknowledged before `sent` (a
 //! moment on this node's own CLOCK_BOOTTIME, taken before the probe left) is at or below `index`.

@@ -1,4 +1,4 @@
-//! Locks: the cursor `lock` of a log below `_locks/` (`docs/locks.md`).
+//! Locks: the cursor `lock` of a log below `_locks/` (`docs/applications/locks.md`).
 //!
 //! An ordinary worker is fenced by its claim's number. The holder of a lock acts on other systems
 //! for as long as its lease runs. So a lock whose claim is dropped rests until that lease has ended.

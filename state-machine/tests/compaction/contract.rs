@@ -1,4 +1,4 @@
-//! The contract of `docs/compaction.md`, for readers of any speed and trims at any time.
+//! The contract of `docs/kafka/compaction.md`, for readers of any speed and trims at any time.
 //!
 //! The model is the list of all records. Readers use the source or its mirror, while the policy
 //! changes, steps of compaction are delayed, and the source is replaced by a restored copy.

@@ -1,5 +1,5 @@
 //! A lock is the claim of an ordered cursor on an empty log, and its token is a writer epoch of
-//! that log. The SDKs' examples in `docs/locks.md` use the same locks.
+//! that log. The SDKs' examples in `docs/applications/locks.md` use the same locks.
 
 use std::time::{Duration, SystemTime};
 

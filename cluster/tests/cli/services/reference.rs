@@ -15,11 +15,11 @@ const TABLES: &[(&str, &[Metric])] = &[
 const HEAD: &str = "\
 # Metrics of the services
 
-A [service](../services.md) with `--metrics` answers `GET /metrics` in Prometheus's text format. Counters start at 0
+A [service](../operating/services.md) with `--metrics` answers `GET /metrics` in Prometheus's text format. Counters start at 0
 with the process. Histograms have the series `_bucket`, `_sum` and `_count`. A metric appears with its first value, and
 has at most 10,000 series. The nodes have [their own metrics](metrics.md).
 
-This page is generated from the tables in the services' code ([how](../developing.md#the-manual)).
+This page is generated from the tables in the services' code ([how](../internals/developing.md#the-manual)).
 ";
 
 const CAUSES: &str = "

@@ -1,4 +1,4 @@
-//! A model of Kafka's transactions (docs/kafka-transactions.md), small enough to search completely.
+//! A model of Kafka's transactions (docs/kafka/transactions.md), small enough to search completely.
 //!
 //! A worker runs transactions. Each writes one record to each of two partitions, and commits the worker's input
 //! offset. Two gateways publish them. A successor may take over the input at any time, after a restart or a

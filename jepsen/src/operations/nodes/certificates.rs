@@ -1,4 +1,4 @@
-//! Replaces certificates, as docs/security.md describes it.
+//! Replaces certificates, as docs/operating/security.md describes it.
 
 use std::{fs, path::Path};
 

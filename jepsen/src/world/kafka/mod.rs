@@ -1,4 +1,4 @@
-//! The Kafka gateways of each site, installed as docs/kafka.md describes.
+//! The Kafka gateways of each site, installed as docs/kafka/README.md describes.
 
 mod client;
 mod credentials;

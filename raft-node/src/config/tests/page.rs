@@ -19,7 +19,7 @@ set; `--check-config` reports what is wrong.
 Sizes are in MiB (`_mb`), times in milliseconds (`_ms`) or seconds (`_s`). They also take a text with
 [its own unit](input.md), such as `retain_mb = \"1.5GiB\"`. A change takes effect when the node is restarted.
 
-This page is generated from `raft-node/src/config/schema.rs` ([how](../developing.md#the-manual)).
+This page is generated from `raft-node/src/config/schema.rs` ([how](../internals/developing.md#the-manual)).
 ";
 
 fn page() -> String {

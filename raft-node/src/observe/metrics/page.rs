@@ -13,7 +13,7 @@ than these.
 The label `group` is the number of a Raft group, and `node` is a node id. The meaning column lists the values of
 the other labels.
 
-This page is generated from `raft-node/src/observe/metrics/table.rs` ([how](../developing.md#the-manual)).
+This page is generated from `raft-node/src/observe/metrics/table.rs` ([how](../internals/developing.md#the-manual)).
 
 | Metric | Type | Unit | Labels | Meaning |
 |---|---|---|---|---|

@@ -168,7 +168,7 @@ async fn results_are_appended_after_an_append_was_cancelled() {
     assert_eq!(values(&client, "{t}out").await, [7, 7]);
 }
 
-/// The way that docs/consuming.md describes.
+/// The way that docs/applications/consuming.md describes.
 #[tokio::test]
 async fn another_source_is_copied_exactly_once() {
     let (_cluster, client) = alone().await;

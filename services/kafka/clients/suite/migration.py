@@ -1,4 +1,4 @@
-"""Follows docs/kafka-migration.md from Apache Kafka into a secured cluster, and back.
+"""Follows docs/kafka/migration.md from Apache Kafka into a secured cluster, and back.
 
 The rules, the settings and the commands come from the page. Two groups read `orders`: `billing` finishes before each
 cut-over, and `billing-audit` stays behind.
@@ -20,7 +20,7 @@ from .secured import Secured
 from .servers import PORT, ROOT, Quorate, Server, address, start_apache
 from .trial import Trial
 
-PAGE = ROOT / "docs/kafka-migration.md"
+PAGE = ROOT / "docs/kafka/migration.md"
 PARTITIONS = 4
 WEEK_MS = "604800000"
 FINISHED, BEHIND = "billing", "billing-audit"

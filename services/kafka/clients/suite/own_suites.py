@@ -28,7 +28,7 @@ from .trial import HERE, TOOLS, Trial
 ADDRESS = "127.0.0.1:9092"
 ADVERTISED = "localhost:9092"
 KNOWN_FAILURES = HERE / "known-failures.txt"
-MANUAL = [*ROOT.glob("docs/kafka*.md"), ROOT / "docs/reference/kafka.md"]
+MANUAL = [*ROOT.glob("docs/kafka/*.md"), ROOT / "docs/reference/kafka.md"]
 WITH_KAFKA_TOO = "These fail with Apache Kafka too."
 TEST_TIMEOUT_S = 300
 PARALLEL_TESTS = 3

@@ -129,7 +129,7 @@ class Quorate(Server):
         self.gateways = [self._start_gateway(20 + n, *options, "--advertise", taps[n]) for n in range(2)]
 
     def _start_secured(self) -> None:
-        """The commands of docs/kafka.md."""
+        """The commands of docs/kafka/README.md."""
         home = self.folder / "secured"
         where = ("--address", "127.0.0.1", "--base-port", str(PORT + 3), "--dir", str(home))
         run(self._programs / "quorate-node", "init", *where, "--no-start", env=self._env)

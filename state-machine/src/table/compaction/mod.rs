@@ -1,7 +1,7 @@
 //! Compaction: what a reader by offset finds below the start of a table's log.
 //!
 //! Such a reader takes rows up to the log's start and records from there on, while trims move that
-//! boundary. Two rules keep it right (`docs/compaction.md`):
+//! boundary. Two rules keep it right (`docs/kafka/compaction.md`):
 //!
 //! - A deletion is remembered for `keep_deletions_ms` after it has left the log. Until it leaves, a
 //!   reader can still get an older value of its key.

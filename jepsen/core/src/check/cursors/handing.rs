@@ -140,7 +140,7 @@ fn leases_are_kept(
     for (held, holders) in holders {
         for pair in holders.windows(2) {
             let (old, new) = (pair[0], pair[1]);
-            // A new source hands out again what was with workers (docs/sites.md).
+            // A new source hands out again what was with workers (docs/recovery/sites.md).
             if era_of(old.granted.index) != era_of(new.granted.index) {
                 continue;
             }
