@@ -1,14 +1,17 @@
-//! How `state.max_clock_jump_s` works in a group below [`FormatLevel::SERVICE`], whose entries can't carry it.
+//! How a new leader accounts for the outage before its term, in a group below [`FormatLevel::SERVICE`].
 //!
-//! If the setting allows more than the ten minutes that every new leader gets, the leader adds the outage before its
-//! term to its tenure. Replicas can't tell the two apart, so the outage then counts for dates, ages and leases.
+//! If `state.max_clock_jump_s` allows more than the ten minutes that every new leader gets, the leader adds the outage
+//! to its tenure. Replicas can't tell the two apart, so the outage then counts for dates, ages and leases.
 //!
 //! An outage is the time since the group's latest entry. What the clock still lacks from an earlier outage is never
 //! added, because the records and leases from after that one would then seem older than they are.
 
+use quorate_proto::time::WRONG_MS;
 use quorate_state_machine::{
-    clock::{GRANT_MS, Tenure},
+    clock::{GRANT_MS, Stamp, Tenure},
     level::FormatLevel,
+    store::ReadView,
+    types::TimestampMs,
 };
 
 use crate::raft::group::{Group, Role};
@@ -22,13 +25,7 @@ pub(super) fn is_measured(group: &Group, max_jump_ms: u64) -> bool {
 
 /// What the leader adds to its tenure. `None` until the state has reached its term.
 pub(super) fn measure(group: &Group, tenure: Tenure, now_ms: u64, max_jump_ms: u64) -> Option<u64> {
-    let view = match group.view() {
-        Ok(view) => view,
-        Err(error) => {
-            tracing::warn!(group = group.id.0, %error, "can't read the group's clock");
-            return None;
-        }
-    };
+    let view = view(group)?;
     // A state that is still catching up lacks the latest entry.
     if view.applied()?.term != tenure.term {
         return None;
@@ -45,6 +42,29 @@ pub(super) fn measure(group: &Group, tenure: Tenure, now_ms: u64, max_jump_ms: u
     Some(outage_ms)
 }
 
+/// The stamp of an empty entry with which a leader opens its term, if the group's clock is late.
+///
+/// A term's first entry may move the clock by ten minutes, which count as age. A late clock would take them at
+/// each election of a rolling upgrade, so this entry is as late as the clock. It has no commands, because those
+/// need the true time.
+pub(super) fn opening(group: &Group, next: Stamp) -> Option<Stamp> {
+    let view = view(group)?;
+    let late_ms = view.log_time().0.saturating_sub(view.clock()?.0);
+    // An entry from the future shows that its leader was wrong, and not the group.
+    let is_late = late_ms > WRONG_MS && view.log_time().0 <= next.time.0.saturating_add(WRONG_MS);
+    is_late.then_some(Stamp { time: TimestampMs(next.time.0.saturating_sub(late_ms)), ..next })
+}
+
+fn view(group: &Group) -> Option<ReadView> {
+    match group.view() {
+        Ok(view) => Some(view),
+        Err(error) => {
+            tracing::warn!(group = group.id.0, %error, "can't read the group's clock");
+            None
+        }
+    }
+}
+
 /// How much of an outage a leader adds to its tenure, so that the clock jumps by at most `max_jump_ms`.
 fn made_up_ms(outage_ms: u64, max_jump_ms: u64) -> u64 {
     if outage_ms <= GRANT_MS {
@@ -56,10 +76,7 @@ fn made_up_ms(outage_ms: u64, max_jump_ms: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use quorate_state_machine::{
-        clock::GroupClock,
-        types::{Term, TimestampMs},
-    };
+    use quorate_state_machine::{clock::GroupClock, types::Term};
 
     use super::*;
 

@@ -122,6 +122,11 @@ async fn run(
         stamps.prepare().await;
         runtime::gather(|| waiting.len()).await;
         let stamp = stamps.now();
+        if let Some(opening) = stamps.opening(stamp) {
+            let empty = EntryBuilder::for_stamp(opening).finish(opening.time);
+            // Whatever fails this entry also fails the next one, which reports it.
+            let _proposed = group.propose(empty, drop).await;
+        }
         let mut entry = EntryBuilder::for_stamp(stamp);
         let (mut packed, mut bytes) = (Vec::new(), entry.len());
         while bytes < TARGET_ENTRY_BYTES

@@ -35,11 +35,13 @@ struct InTerm {
     outage_ms: Option<u64>,
     /// The last entry has waited in vain for an agreed time.
     has_timed_out: bool,
+    /// This node has made an entry as the term's leader.
+    is_opened: bool,
 }
 
 impl InTerm {
     fn beginning(term: Term, since: BootInstant) -> Self {
-        Self { term, since, outage_ms: None, has_timed_out: false }
+        Self { term, since, outage_ms: None, has_timed_out: false, is_opened: false }
     }
 }
 
@@ -107,6 +109,15 @@ impl Stamps {
             tenure: (level >= FormatLevel::PRODUCERS).then(|| self.tenure(time_ms)),
             trust: is_trusted.then_some(Trust { grant_ms: self.grant_ms }),
         }
+    }
+
+    /// The stamp of an empty entry that has to precede the one with `next`. See [`outage::opening`].
+    pub(super) fn opening(&self, next: Stamp) -> Option<Stamp> {
+        if self.group.state().level() >= FormatLevel::SERVICE || self.group.role() != Role::Leader {
+            return None;
+        }
+        let was_opened = std::mem::replace(&mut self.in_term.lock().is_opened, true);
+        if was_opened { None } else { outage::opening(&self.group, next) }
     }
 
     /// The date that a record would get now. Whatever is scheduled up to it may be due.

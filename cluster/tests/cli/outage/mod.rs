@@ -162,11 +162,19 @@ fn an_upgrade_corrects_a_late_clock_and_expires_nothing() {
     cluster.ok(&["log", "create", "orders"]);
     fill(&cluster);
     wait_for_alarm(&cluster, "too early");
+    cluster.ok(&["put", "shop/sessions", "brief", "x", "--ttl", "15m"]);
+    // A rolling upgrade has several elections.
+    for node in ["1", "2", "3", "1"] {
+        cluster.wait("a new leader", |cluster| {
+            cluster.quorate(&["member", "lead", node]).status.success()
+        });
+        wait_for_expiry_next_to(&cluster, "shop/sessions");
+    }
     cluster.ok(&["upgrade", "finish"]);
     // The stored nodes may be more than 35 days old.
     cluster.ok(&["clock", "accept", "--yes"]);
     assert_eq!(days_ahead_of_a_new_record(&cluster), 0);
-    assert_eq!(survivors(&cluster), [2, 2]);
+    assert_eq!(survivors(&cluster), [3, 2]);
 }
 
 #[test]

@@ -285,7 +285,7 @@ impl Done {
         }
         if self.overdue_rows > 0 {
             text += &format!(
-                "Rows that are past their time to live, and are deleted once expiry is on: {}.\n",
+                "Rows that are past their time to live, and can be deleted once expiry is on: {}.\n",
                 units::grouped(self.overdue_rows)
             );
         }
@@ -305,7 +305,7 @@ impl Done {
             ),
             (
                 "Retention is off. These are the limits at the restored point, and they delete older \
-                 records and rows at once; --dry-run shows how many records. To turn it on:",
+                 records and rows at once; `log retention` takes --dry-run. To turn it on:",
                 &self.retention_commands,
             ),
             (
