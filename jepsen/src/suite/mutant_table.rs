@@ -471,7 +471,8 @@ pub const ALL: &[Mutant] = &[
         breaks: "P4",
         program: Program::Node,
         plan: |seed| with_clocks(WEEKEND, seed),
-        caught_as: &["sequence-broken"],
+        // A forgotten producer is refused, however often it retries.
+        caught_as: &["no-recovery"],
     },
     Mutant {
         name: "stalled_leader_stays",

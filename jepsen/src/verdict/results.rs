@@ -57,11 +57,12 @@ impl Results {
             match resumed {
                 Some(ms) if *ms <= recovery_limit_ms => {}
                 Some(ms) => failures.push(format!(
-                    "after fault {number} was healed, no append was acknowledged for {ms} ms \
-                     (the limit is {recovery_limit_ms} ms)"
+                    "no-recovery: after fault {number} was healed, no append was acknowledged for \
+                     {ms} ms (the limit is {recovery_limit_ms} ms)"
                 )),
-                None => failures
-                    .push(format!("after fault {number} was healed, no append was acknowledged")),
+                None => failures.push(format!(
+                    "no-recovery: after fault {number} was healed, no append was acknowledged"
+                )),
             }
         }
         failures.extend(wrong);
