@@ -72,8 +72,8 @@ impl Writer {
         self.until_done(Self::put_sealed_back)
     }
 
-    /// The newest comes first. After a crash, a start notices that old segments are missing, but it
-    /// would accept a log without its end.
+    /// The newest comes first. So after a crash the log has no gap, and it opens if the segments
+    /// that it lacks had only purged entries.
     fn put_sealed_back(&mut self) -> io::Result<()> {
         self.restore_dir()?;
         for segment in self.segments.iter().rev().skip(1) {

@@ -18,7 +18,7 @@
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
 //! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
 //! (the log of a stopped node), `space` and `overtake` (a full disk), `damage`, `correction`, `gap`,
-//! `lost_files`.
+//! `lost_files`, `end_marker`.
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
@@ -27,6 +27,7 @@ mod buffer;
 mod correction;
 mod damage;
 mod durability;
+mod end_marker;
 mod evict;
 mod frame;
 mod frozen;
@@ -61,6 +62,7 @@ use tokio::sync::watch;
 
 use self::{
     buffer::AlignedBuffer,
+    end_marker::EndMarker,
     evict::Evictions,
     group::Group,
     prepare::Preparer,
@@ -71,6 +73,7 @@ use self::{
 pub use self::{
     damage::{LogPosition, is_damage},
     durability::{Disk, Durability, RealDisk},
+    end_marker::check_end,
     frozen::FrozenLog,
     group::{Done, GroupLog, RawEntry},
     recovery::RecoveryReport,
@@ -99,6 +102,9 @@ pub struct Options {
     /// Whether the log opens despite damage that hides no vote and no end of a log. The caller must then
     /// purge up to each group's [`GroupLog::last_damaged_entry`].
     pub accepts_damaged_entries: bool,
+    /// A file outside the log's directory, by which a start notices that the newest segments are
+    /// missing. The caller creates it before the first write.
+    pub end_marker: Option<PathBuf>,
     /// The disk; tests replace it.
     pub disk: Arc<dyn Disk>,
 }
@@ -113,6 +119,7 @@ impl Default for Options {
             durability: Durability::Auto,
             store_id: [0; 16],
             accepts_damaged_entries: false,
+            end_marker: None,
             disk: Arc::new(RealDisk),
         }
     }
@@ -223,6 +230,9 @@ impl LogStore {
         })?;
         let method = durability::probe(dir, options.durability).map_err(io)?;
         let recovered = recovery::recover(dir, &options)?;
+        if let Some(marker) = &options.end_marker {
+            check_end(dir, marker)?;
+        }
         let states = recovered.states();
         let (next_batch, report) = (recovered.next_batch, recovered.report);
         let groups = recovered
@@ -272,6 +282,7 @@ impl LogStore {
         let writer = Writer {
             shared: shared.clone(),
             dir: dir.to_owned(),
+            end_marker: options.end_marker.clone().map(EndMarker::new),
             options,
             method,
             file,

@@ -18,6 +18,7 @@ use super::{
     Options,
     buffer::AlignedBuffer,
     durability::{Durability, Method},
+    end_marker::EndMarker,
     evict::Evictions,
     frame::{BATCH_HEADER, BLOCK, BatchHeader, Frame, Kind, blocks, frame_len, put_frame},
     group::{Done, Group, RawEntry},
@@ -56,6 +57,7 @@ pub(super) struct Writer {
     pub shared: Arc<Shared>,
     pub dir: PathBuf,
     pub options: Options,
+    pub end_marker: Option<EndMarker>,
     pub method: Method,
     /// The file of the current segment.
     pub file: File,
@@ -304,6 +306,9 @@ impl Writer {
         // That fault concerns only entries. A vote is still synced.
         if (method == Method::Fdatasync && !planted) || (planted && has(Kind::Vote)) {
             self.options.disk.sync(file)?;
+        }
+        if let Some(marker) = &mut self.end_marker {
+            marker.record(segment.id)?;
         }
         let counters = &self.shared.counters;
         counters.synced(started.elapsed());

@@ -42,7 +42,7 @@ pub const FILE: &str = "identity.json";
 /// Locked by the running process.
 pub const LOCK: &str = "LOCK";
 
-/// An empty file that is created before the first vote or entry is written.
+/// Created before the first vote or entry is written. The log records its newest segment in it.
 pub const LOG_BEGUN: &str = "log-begun";
 
 const FORMAT: u32 = 1;

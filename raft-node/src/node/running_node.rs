@@ -397,6 +397,7 @@ pub(super) async fn open_log(config: &Config, identity: &NodeIdentity) -> Result
         },
         store_id: identity.store_id(),
         accepts_damaged_entries: true,
+        end_marker: Some(config.data_dir.join(identity::LOG_BEGUN)),
         ..LogOptions::default()
     };
     let dir = config.data_dir.join(identity::LOG_DIR);

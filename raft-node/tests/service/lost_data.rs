@@ -44,3 +44,24 @@ async fn a_node_that_lost_a_part_of_its_data_refuses_to_start() {
     let index = done.stamp.expect("where it is").log_index;
     cluster.wait_for(victim, "has it too", |g| g.applied_index >= index).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_lost_only_its_newest_segment_refuses_to_start() {
+    let mut cluster = Cluster::start(1, "").await;
+    cluster.leader().await;
+    create(&mut cluster.logs(0), "a").await;
+    // Each start begins a segment.
+    cluster.kill(0);
+    cluster.run(0);
+    cluster.leader().await;
+    append(&mut cluster.logs(0), "a", &["only in the newest segment"]).await;
+    cluster.kill(0);
+
+    let files = fs::read_dir(cluster.data_dir(0).join("log")).unwrap().map(|it| it.unwrap().path());
+    let newest = files.filter(|path| path.extension().is_some_and(|it| it == "seg")).max().unwrap();
+    fs::remove_file(&newest).unwrap();
+    cluster.run(0);
+    let (code, last) = cluster.ended(0).await;
+    assert_eq!(code, Some(74), "{last}");
+    assert!(last.contains(newest.to_str().unwrap()) && last.contains("is missing"), "{last}");
+}

@@ -86,3 +86,31 @@ fn a_pinned_segment_is_not_used_again_although_it_has_no_other_name() {
     drop(pinned);
     assert!(segment.is_reusable(SEGMENT).unwrap());
 }
+
+#[test]
+fn a_log_without_its_newest_segments_is_refused() {
+    let root = scratch();
+    let dir = root.path().join("log");
+    let marker = root.path().join("marker");
+    let marked =
+        || Options { segment_bytes: 8 * SEGMENT, end_marker: Some(marker.clone()), ..options() };
+    let store = open_with(&dir, marked()).0;
+    // The log works without the file, and updates it as soon as it exists.
+    fill(&store, 0..7, ENTRY_BYTES);
+    fs::write(&marker, "").unwrap();
+    fill(&store, 7..8, 10);
+    store.close();
+
+    // This start begins a segment without a batch, whose loss is harmless.
+    open_with(&dir, marked()).0.close();
+    let (mut segments, _) = segment::list(&dir).unwrap();
+    fs::remove_file(segments.pop_last().unwrap().1).unwrap();
+    crate::log_store::check_end(&dir, &marker).unwrap();
+
+    assert_eq!(segments.len(), 3);
+    for path in segments.values().rev() {
+        fs::remove_file(path).unwrap();
+        let error = LogStore::open(&dir, marked()).err().expect("it has lost entries");
+        assert!(matches!(error, OpenError::Corrupt { path, .. } if path == segments[&3]));
+    }
+}

@@ -20,7 +20,7 @@ use crate::{
     config::Config,
     disk::full::is_disk_full,
     layout::KnownLayout,
-    log_store::{FrozenLog, GroupLog, OpenError},
+    log_store::{FrozenLog, GroupLog, OpenError, check_end},
     member::ReplicaId,
     membership::identity,
     node::assembly::storage,
@@ -48,6 +48,8 @@ pub(super) struct Data {
     pub damaged: BTreeMap<GroupId, String>,
     /// Why the Raft log can't be read. The states are then served as they were last flushed.
     pub log_damage: Option<String>,
+    /// Whether the Raft log lacks its newest segments. The others are still applied.
+    pub lacks_log_end: bool,
 }
 
 impl Data {
@@ -67,13 +69,16 @@ impl Data {
         let written_ms = written.map_or(u64::MAX, |since| since.as_millis() as u64);
         progress("reading the Raft log");
         let segment_bytes = config.log.segment_bytes();
+        let marker = config.data_dir.join(identity::LOG_BEGUN);
+        let end = runtime::in_place(|| check_end(&log_dir, &marker));
+        let lacks_log_end = matches!(end, Err(OpenError::Corrupt { .. }));
         let log = runtime::blocking(move || FrozenLog::open(&log_dir, store_id, segment_bytes));
         let (log, log_damage) = match log.await {
             Ok(log) => (log, None),
             Err(error) => (FrozenLog::empty(), Some(damage(error)?)),
         };
         let (mut this, metrics) =
-            (Self { log_damage, ..Self::default() }, Arc::new(Metrics::new()));
+            (Self { log_damage, lacks_log_end, ..Self::default() }, Arc::new(Metrics::new()));
         let on_disk = identity::replicas_on_disk(&config.data_dir);
         let on_disk = on_disk.map_err(|e| storage("the data directory", e))?;
         // The Raft log of a group is that of its latest generation, which is listed last.
@@ -154,7 +159,7 @@ impl Data {
     /// Whether the cluster has had principals, or the damage may hide that.
     pub(super) fn may_have_principals(&self) -> bool {
         let revision = self.states.get(&FIRST).map(|state| state.access_revision());
-        self.log_damage.is_some() || revision != Some(AccessRevision(0))
+        self.log_damage.is_some() || self.lacks_log_end || revision != Some(AccessRevision(0))
     }
 }
 

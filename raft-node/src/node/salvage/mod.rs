@@ -176,5 +176,9 @@ fn warnings(config: &Config, data: &Data) -> Vec<String> {
          archive"
             .to_owned()
     });
-    log.chain(differed).collect()
+    let end = (data.lacks_log_end && data.log_damage.is_none()).then(|| {
+        "the newest segments of the Raft log are missing, so the groups may lack their last records"
+            .to_owned()
+    });
+    log.chain(end).chain(differed).collect()
 }
