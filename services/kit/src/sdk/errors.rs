@@ -189,7 +189,7 @@ fn advice(error: &Error) -> Option<String> {
         }
         ErrorKind::ResourceExhausted => "the node is busy; try again later, or append more slowly (--rate)".into(),
         ErrorKind::TooStale => match error.age() {
-            Some(age) => format!("its data is up to {} old; accept that, or read from another node", units::duration(age)),
+            Some(age) => format!("its data is up to {} old; allow that with --consistency, or read from another node", units::duration(age)),
             None => "read from another node; at a mirror, quorate mirror status shows whether its runner works".into(),
         },
         ErrorKind::Corrupt => "quorate verify --deep shows which replicas are damaged. Nodes repair themselves from any intact \
