@@ -1,7 +1,10 @@
 //! The Kafka gateways of each site, installed as docs/kafka/README.md describes.
 
 mod client;
+mod connection;
 mod credentials;
+pub mod produce;
+mod wire;
 
 use std::{
     collections::BTreeSet, ffi::OsString, net::SocketAddr, path::PathBuf, process::Command,
@@ -13,7 +16,9 @@ use quorate_local::program;
 
 pub use self::{
     client::{RUNNER_SCRIPT, client_program},
+    connection::{Connection, accepted},
     credentials::client_token,
+    wire::KafkaUser,
 };
 use super::{World, cluster::Cluster, commands, machine::Machine, rack::Port, topology::Service};
 use crate::{
