@@ -32,6 +32,9 @@ const TOKEN_LIFE: Duration = Duration::from_secs(2);
 /// How long a service may take to make its next call.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 
+/// How long a restarted node usually needs until it can lead.
+const RESTART_WITHIN: Duration = Duration::from_secs(6);
+
 const REFUSED_CALLS: &str = "quorate_access_refused_total{why=\"not_authenticated\"}";
 
 /// The exit code of `quorate access` if a change is made, but a node that is down can't confirm it.
@@ -65,6 +68,9 @@ pub(super) async fn expire_certificate(
     if restarts {
         machine.take_down(libc::SIGKILL).await?;
         machine.release()?;
+        if target == Target::Leader && !strike.is_during_operation {
+            offer_leadership(strike, node).await;
+        }
     }
     strike.last().await;
 
@@ -79,6 +85,18 @@ pub(super) async fn expire_certificate(
     let accepted = until_slowly("a client accepts the new certificate", TIMEOUT, is_accepted).await;
     accepted.map_err(|why| Finding { name: "certificates-refused", what: format!("{why:#}") })?;
     Ok(Effect::new(1, "certificates refused as expired"))
+}
+
+/// Makes a restarted node the leader again, as any election could. The cluster may refuse that.
+async fn offer_leadership(strike: &Strike<'_>, node: Node) {
+    let transfer = async || {
+        let view = strike.site.view().await;
+        let mut leader = strike.site.api(view.leader(strike.group)?.node)?;
+        leader.transfer_leader(strike.group, Node(view.id(node)?)).await
+    };
+    if let Err(why) = until_slowly("returning the leadership", RESTART_WITHIN, transfer).await {
+        strike.world.recorder.fault(format!("{why:#}"));
+    }
 }
 
 /// Has a node load a certificate that is valid only until the end of the current second.

@@ -6,6 +6,7 @@ use quorate_jepsen_core::named;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    half_alive::{Closure, Point, Task},
     lost_files::Files,
     members::{Change, Meanwhile},
     shape::Shape,
@@ -60,6 +61,34 @@ pub enum Fault {
     SlowLink {
         /// Bytes a second in each direction.
         bytes_per_s: u64,
+    },
+    /// The links between some nodes and the others lose large packets.
+    WrongMtu { target: Target },
+    /// The client port of some nodes is closed in one direction.
+    ClientPort { target: Target, closure: Closure },
+    /// The peer port of some nodes is closed in one direction.
+    PeerPort { target: Target, closure: Closure },
+    /// A follower and the next one can't reach each other.
+    FollowersApart {
+        /// Its number, as in [`Target::Follower`].
+        follower: usize,
+        gate: Gate,
+    },
+    /// The round trip between all nodes grows, but stays below the election timeout.
+    RoundTrip { round_trip_ms: u64 },
+    /// Nothing reads the stderr of some nodes, while another node restarts.
+    BlockedStderr { target: Target },
+    /// In each of two groups, a different minority restarts with a state that can't be opened.
+    DamagedGroups,
+    /// An operator's command is killed. It is repeated when the fault ends.
+    KilledCommand { command: Task, point: Point },
+    /// An operator's command is paused while another one runs.
+    OverlappingCommands {
+        first: Task,
+        point: Point,
+        second: Task,
+        /// Whether a follower restarts before the second command.
+        restarts: bool,
     },
     /// SIGKILL of all nodes at once.
     KillAll,
@@ -181,6 +210,7 @@ impl Fault {
     #[must_use]
     pub fn takes_newcomer(&self) -> bool {
         matches!(self, Self::Member { change, .. } if change.takes_newcomer())
+            || matches!(self, Self::KilledCommand { .. } | Self::OverlappingCommands { .. })
     }
 
     /// Its kind, as given to `--nemesis`.
@@ -209,6 +239,15 @@ impl Fault {
             Self::ReplyLoss { .. } => Kind::ReplyLoss,
             Self::Delay { .. } => Kind::Delay,
             Self::SlowLink { .. } => Kind::SlowLink,
+            Self::WrongMtu { .. } => Kind::WrongMtu,
+            Self::ClientPort { .. } => Kind::ClientPort,
+            Self::PeerPort { .. } => Kind::PeerPort,
+            Self::FollowersApart { .. } => Kind::FollowersApart,
+            Self::RoundTrip { .. } => Kind::RoundTrip,
+            Self::BlockedStderr { .. } => Kind::BlockedStderr,
+            Self::KilledCommand { .. } => Kind::KilledCommand,
+            Self::OverlappingCommands { .. } => Kind::OverlappingCommands,
+            Self::DamagedGroups => Kind::DamagedGroups,
             Self::StallApply { .. } => Kind::StallApply,
             Self::ClockJump { .. } => Kind::ClockJump,
             Self::OffForDays { .. } => Kind::OffForDays,
@@ -258,7 +297,16 @@ impl Kind {
             Self::Transfer | Self::Snapshot | Self::FallBehind => &[],
             Self::KillZone => &[Need::Placement],
             Self::Partition | Self::OneWay | Self::Aside | Self::ReplyLoss => &[Need::Links],
-            Self::Delay | Self::SlowLink => &[Need::SlowLinks],
+            Self::Delay | Self::SlowLink | Self::RoundTrip => &[Need::SlowLinks],
+            Self::WrongMtu | Self::ClientPort | Self::PeerPort => {
+                &[Need::Links, Need::SelectiveLinks]
+            }
+            Self::FollowersApart => &[Need::Links],
+            Self::BlockedStderr => &[Need::LogCollectors],
+            Self::DamagedGroups => &[Need::Groups, Need::Files],
+            Self::KilledCommand | Self::OverlappingCommands => {
+                &[Need::Groups, Need::Newcomers, Need::PausedCommands]
+            }
             Self::StallApply => &[Need::Tracing],
             Self::ClockJump | Self::FastClock => &[Need::Clocks],
             Self::OffForDays => &[Need::Clocks, Need::OnlyNodes],
@@ -308,6 +356,24 @@ named! {
         Delay = "delay",
         /// Limits the bandwidth between nodes.
         SlowLink = "slow-link",
+        /// Drops the large packets between a node and the others.
+        WrongMtu = "wrong-mtu",
+        /// Closes the client port of a node in one direction.
+        ClientPort = "client-port",
+        /// Closes the peer port of a node in one direction.
+        PeerPort = "peer-port",
+        /// Cuts the link between two followers.
+        FollowersApart = "followers-apart",
+        /// Raises the round trip between all nodes, which must keep serving.
+        RoundTrip = "round-trip",
+        /// Stops reading the stderr of nodes, which must keep serving.
+        BlockedStderr = "blocked-stderr",
+        /// Damages different groups on different nodes, which must repair each other.
+        DamagedGroups = "damaged-groups",
+        /// Kills an operator's command, and repeats it later.
+        KilledCommand = "killed-command",
+        /// Runs an operator's command in the middle of another one.
+        OverlappingCommands = "overlapping-commands",
         /// Kills all nodes at once.
         KillAll = "kill-all",
         /// Cuts the power of all nodes at once, which loses data that was not synced (needs root).

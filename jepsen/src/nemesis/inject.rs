@@ -8,6 +8,7 @@ use quorate_jepsen_core::seed::Seed;
 use super::{
     archives, clocks, consensus, credentials, disks,
     fault::{Fault, Kind},
+    half_alive::{self, commands, damage, network, stderr},
     links,
     lost_files::{self, Files},
     members, processes, rot,
@@ -19,6 +20,7 @@ use super::{
 use crate::world::{
     disk,
     network::{Condition, Gate},
+    rack::Port,
     topology::{Service, Topology},
 };
 
@@ -74,6 +76,20 @@ impl Fault {
                 Self::Delay { delay_ms, jitter_ms: delay_ms / 2 }
             }
             Kind::SlowLink => Self::SlowLink { bytes_per_s: *seed.pick(&[16_384, 131_072]) },
+            Kind::WrongMtu => Self::WrongMtu { target: half_alive::mostly_leader(target, seed) },
+            Kind::ClientPort => network::draw_client_port(target, seed),
+            Kind::PeerPort => network::draw_peer_port(target, seed),
+            Kind::FollowersApart => Self::FollowersApart {
+                follower: some,
+                gate: *seed.pick(&[Gate::Hold, Gate::Reset]),
+            },
+            Kind::RoundTrip => network::draw_round_trip(topology, seed),
+            Kind::BlockedStderr => Self::BlockedStderr {
+                target: *seed.pick(&[Target::All, Target::All, Target::Leader]),
+            },
+            Kind::DamagedGroups => Self::DamagedGroups,
+            Kind::KilledCommand => commands::draw_killed(turn, seed),
+            Kind::OverlappingCommands => commands::draw_overlap(turn, seed),
             Kind::KillAll => Self::KillAll,
             Kind::PowerAll => Self::PowerAll,
             Kind::RollingRestart => Self::RollingRestart,
@@ -136,6 +152,25 @@ impl Fault {
             }
             Self::SlowLine { target, delay_ms, bytes_per_s } => {
                 links::slow_down(strike, target, slow(delay_ms, 0, bytes_per_s)).await
+            }
+            Self::WrongMtu { target } => network::lose_large_packets(strike, target).await,
+            Self::ClientPort { target, closure } => {
+                network::close_port(strike, target, Port::Client, closure).await
+            }
+            Self::PeerPort { target, closure } => {
+                network::close_port(strike, target, Port::Peer, closure).await
+            }
+            Self::FollowersApart { follower, gate } => {
+                network::separate_followers(strike, follower, gate).await
+            }
+            Self::RoundTrip { round_trip_ms } => {
+                network::raise_round_trip(strike, round_trip_ms).await
+            }
+            Self::BlockedStderr { target } => stderr::block(strike, target).await,
+            Self::DamagedGroups => damage::damage_groups(strike).await,
+            Self::KilledCommand { command, point } => commands::kill(strike, command, point).await,
+            Self::OverlappingCommands { first, point, second, restarts } => {
+                commands::overlap(strike, [first, second], point, restarts).await
             }
             Self::Kill { target: Target::Majority } => processes::lose_majority(strike).await,
             Self::Kill { target } => processes::kill(strike, target).await,

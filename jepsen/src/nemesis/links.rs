@@ -11,10 +11,10 @@ use super::{
 use crate::world::network::{Caller, Condition, Gate, Traffic};
 
 /// A caller, and the machine that it calls.
-type Link = (Caller, Node);
+pub(super) type Link = (Caller, Node);
 
 /// The links from each of some machines to each of some others.
-fn between(callers: &[Node], callees: &[Node]) -> Vec<Link> {
+pub(super) fn between(callers: &[Node], callees: &[Node]) -> Vec<Link> {
     let pairs = callers.iter().flat_map(|from| callees.iter().map(move |to| (*from, *to)));
     pairs.filter(|(from, to)| from != to).map(|(from, to)| (Caller::Node(from), to)).collect()
 }
@@ -25,7 +25,7 @@ pub(super) fn around(machines: &[Node], others: &[Node]) -> Vec<Link> {
 }
 
 /// Keeps links in a condition while the fault lasts. Returns the growth of one of their counters.
-async fn apply(
+pub(super) async fn apply(
     strike: &mut Strike<'_>,
     links: &[Link],
     condition: &Condition,
@@ -41,7 +41,7 @@ async fn apply(
     Ok(after.saturating_sub(before))
 }
 
-async fn cut(strike: &mut Strike<'_>, links: &[Link], gate: Gate) -> Result<Effect> {
+pub(super) async fn cut(strike: &mut Strike<'_>, links: &[Link], gate: Gate) -> Result<Effect> {
     let condition = Condition { calls: gate, ..Condition::default() };
     let count = apply(strike, links, &condition, |link| link.held_calls + link.reset).await?;
     Ok(Effect::new(count, "calls held or reset"))

@@ -104,7 +104,7 @@ pub(super) async fn delete(
     Ok(Effect::new(killed, "nodes that have put files back"))
 }
 
-fn reports(view: &View, node: Node) -> &[DamageReport] {
+pub(super) fn reports(view: &View, node: Node) -> &[DamageReport] {
     let scrub = view.statuses.get(&node).and_then(|status| status.scrub.as_ref());
     scrub.map(|scrub| scrub.damage.as_slice()).unwrap_or_default()
 }

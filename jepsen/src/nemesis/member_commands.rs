@@ -28,14 +28,16 @@ use crate::{
 };
 
 /// By default, the commands would wait for an hour.
-const CATCH_UP: &str = "--catch-up-timeout 1m";
+pub(super) const CATCH_UP: &str = "--catch-up-timeout 1m";
 
 /// A change in progress.
-struct Exchange {
+pub(super) struct Exchange {
     site: Arc<Cluster>,
     recorder: Recorder,
     change: Change,
-    comes: Node,
+    pub(super) comes: Node,
+    /// Whether the new node joins by its name, without a command.
+    joins_by_name: bool,
     /// After an addition, the new node leaves again.
     goes: Node,
     /// Whether anything else happens that can interrupt a command.
@@ -72,6 +74,7 @@ pub(super) async fn change(
         recorder: strike.world.recorder.clone(),
         change,
         comes,
+        joins_by_name: false,
         goes: old.unwrap_or(comes),
         is_disturbed: strike.is_during_operation || meanwhile != Meanwhile::Nothing,
         is_under_way: Notify::new(),
@@ -91,16 +94,7 @@ pub(super) async fn change(
     if lost.is_none() {
         site.discard(exchange.goes).await?;
     }
-    if site.is_placed() {
-        let settle = async || {
-            // An operation that has paused placement resumes it only after this fault.
-            if site.placement().await?.map.is_some_and(|map| !map.paused) {
-                site.run("placement --wait 1m").await?;
-            }
-            Ok(())
-        };
-        exchange.insist("waiting for placement", settle).await?;
-    }
+    exchange.settle().await?;
     let members: Vec<_> = site.nodes().iter().map(|node| format!("n{node}")).collect();
     Ok(Effect { count: 1, what: format!("the members are {}", members.join(" ")) })
 }
@@ -128,11 +122,54 @@ async fn disturb(strike: &mut Strike<'_>, meanwhile: Meanwhile, comes: Node) -> 
 }
 
 impl Exchange {
+    /// Adds a node, for a fault that then removes it.
+    pub(super) async fn add_guest(strike: &mut Strike<'_>) -> Result<Self> {
+        let site = strike.site.clone();
+        let comes = site.spare_machine(site.nodes()[0]).await?;
+        site.machine(comes).set_impaired(true);
+        strike.trace.hit.push(comes);
+        let joins_by_name = !site.is_secured();
+        if joins_by_name {
+            site.configure_by_name(comes)?;
+        }
+        let exchange = Self {
+            site,
+            recorder: strike.world.recorder.clone(),
+            change: Change::Add,
+            comes,
+            joins_by_name,
+            goes: comes,
+            // The fault interrupts the removal.
+            is_disturbed: true,
+            is_under_way: Notify::new(),
+        };
+        exchange.add().await?;
+        Ok(exchange)
+    }
+
+    /// Waits until placement has no move left.
+    pub(super) async fn settle(&self) -> Result<()> {
+        let site = &self.site;
+        let settle = async || {
+            // An operation that has paused placement resumes it only after this fault.
+            if site.is_placed() && site.placement().await?.map.is_some_and(|map| !map.paused) {
+                site.run("placement --wait 1m").await?;
+            }
+            Ok(())
+        };
+        self.insist("waiting for placement", settle).await
+    }
+
     async fn run(&self) -> Result<()> {
         self.add().await?;
         if matches!(self.change, Change::Remove(_)) {
             self.is_under_way.notify_one();
         }
+        self.remove().await
+    }
+
+    /// Removes the node that leaves, unless that is done.
+    pub(super) async fn remove(&self) -> Result<()> {
         let id = self.dismiss().await?;
         let remove = format!("member remove {id} {CATCH_UP}");
         self.insist("removing a node", async || self.run_while_member(id, &remove).await).await
@@ -156,7 +193,7 @@ impl Exchange {
         if !matches!(self.change, Change::Remove(_)) {
             self.is_under_way.notify_one();
         }
-        if !site.is_secured() {
+        if !site.is_secured() && !self.joins_by_name {
             let addresses = site.addresses(self.comes);
             let peer = addresses.advertise_peer;
             let client = addresses.advertise_client;
@@ -175,7 +212,7 @@ impl Exchange {
     }
 
     /// Lets the node that leaves exit when it learns of its removal, and returns its id.
-    async fn dismiss(&self) -> Result<u64> {
+    pub(super) async fn dismiss(&self) -> Result<u64> {
         self.site.machine(self.goes).set_reserved(true);
         self.site.view().await.id(self.goes)
     }

@@ -11,6 +11,7 @@ mod credentials;
 mod dates;
 mod disks;
 pub mod fault;
+pub mod half_alive;
 pub mod inject;
 mod links;
 pub mod lost_files;

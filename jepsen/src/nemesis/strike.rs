@@ -124,7 +124,8 @@ impl Strike<'_> {
         Ok(machines)
     }
 
-    async fn choose(&mut self, target: Target) -> Result<Vec<Node>> {
+    /// The nodes that a target within the group means now. They count neither as hit nor as impaired.
+    pub(super) async fn choose(&mut self, target: Target) -> Result<Vec<Node>> {
         let led = |view: &View| view.leader(self.group).map(|_| view.clone());
         let view = self.site.wait_for(led).await?;
         let leader = view.leader(self.group)?.node;
@@ -183,11 +184,16 @@ impl Strike<'_> {
 
     /// Creates a log for the fault's own use in its group, which is never group 0 under placement.
     pub async fn create_log(&self) -> Result<String> {
+        self.create_log_in(self.group).await
+    }
+
+    /// The same in another group.
+    pub async fn create_log_in(&self, group: u32) -> Result<String> {
         let layout = self.site.view().await.layout();
         let unique = self.world.recorder.process();
         let mut names = (0..100_000).map(|number| format!("{OWN_LOGS}{unique}-{number}"));
-        let name = names.find(|name| layout.group_of(name) == self.group);
-        let name = name.with_context(|| format!("group {} has no logs", self.group))?;
+        let name = names.find(|name| layout.group_of(name) == group);
+        let name = name.with_context(|| format!("group {group} has no logs"))?;
         let client = self.site.client()?;
         let create = async || Ok(client.create_log(&name, true).await?);
         until_slowly("creating a log", TIMEOUT, create).await?;

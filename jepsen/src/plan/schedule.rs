@@ -267,7 +267,7 @@ mod tests {
     fn plan() -> Request {
         Request {
             kinds: Kind::ALL.to_vec(),
-            time_limit_ms: 200_000,
+            time_limit_ms: 400_000,
             interval_ms: 4_000,
             ..Request::default()
         }
@@ -292,7 +292,7 @@ mod tests {
                 assert!(window.at_ms >= free_from && window.for_ms > 0, "seed {number}");
                 free_from = window.at_ms + window.for_ms;
             }
-            assert!(free_from + QUIET_MS <= 200_000);
+            assert!(free_from + QUIET_MS <= 400_000);
         }
     }
 

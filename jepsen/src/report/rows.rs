@@ -132,7 +132,10 @@ fn samples(marks: &[Mark], node: Node) -> Vec<(Moment, Option<&NodeSample>)> {
     });
     let mut samples: Vec<_> = all.skip_while(|(_, sample)| sample.is_none()).collect();
     let removed = |mark: &&Mark| match mark {
-        Mark::Fault(fault) => fault.kind == Kind::Member && fault.hit.contains(&node),
+        Mark::Fault(fault) => {
+            matches!(fault.kind, Kind::Member | Kind::KilledCommand | Kind::OverlappingCommands)
+                && fault.hit.contains(&node)
+        }
         _ => false,
     };
     if marks.iter().any(|mark| removed(&mark)) {

@@ -8,10 +8,12 @@ use quorate_jepsen_core::seed::Seed;
 use crate::{
     suite::options::Backend,
     world::{
+        background,
         clock::Clock,
         cluster::{Cluster, Settings},
         commands,
         disk::{Fault, FaultyDisk, LoopDisk, SmallDisk},
+        machine::collector,
         needs::Need,
         network::{hosts::Fleet, lab},
         programs::Programs,
@@ -47,6 +49,9 @@ const TRIALS: &[Trial] = &[
     Trial::netns("one-way partitions", Some(Need::Links), |_| lab::probe::one_way()),
     Trial::netns("lost replies", Some(Need::Links), |_| lab::probe::reply_loss()),
     Trial::netns("slow links", Some(Need::SlowLinks), |_| lab::probe::slow()),
+    Trial::netns("ports and packet sizes", Some(Need::SelectiveLinks), |_| lab::probe::selective()),
+    Trial::any("blocked stderr", Some(Need::LogCollectors), collector::try_blocking),
+    Trial::any("paused commands", Some(Need::PausedCommands), |_| background::try_counting()),
     Trial::any("preloaded disk faults", Some(Need::FaultyDisks), preload),
     Trial::any("power loss", Some(Need::Power), power),
     Trial::any("paused threads", Some(Need::Tracing), |_| threads()),

@@ -3,7 +3,7 @@
 //! - [`topology`], [`needs`]: which of it a plan asks for.
 //! - [`rack`], [`machine`]: machines, each with a [`disk`], a [`clock`] and one of the [`programs`].
 //! - [`network`]: links between machines that can be cut, each direction separately.
-//! - [`cluster`]: the nodes of one site, and its operator's [`commands`].
+//! - [`cluster`]: the nodes of one site, and its operator's [`commands`], also in the [`background`].
 //! - [`archive`]: the archivers, and their stores.
 //! - [`mirror`]: the links between the sites.
 //! - [`kafka`]: the gateways of each site.
@@ -13,6 +13,7 @@
 //! methods take `&self`.
 
 pub mod archive;
+pub mod background;
 pub mod clock;
 pub mod cluster;
 pub mod commands;

@@ -14,6 +14,8 @@ pub enum Need {
     Secured,
     /// Placement, and a node to move a replica to.
     Placement,
+    /// Several groups in the first site.
+    Groups,
     /// Spare machines, and no placement yet.
     Spares,
     /// The replicas of a silent node are rebuilt soon.
@@ -31,6 +33,10 @@ pub enum Need {
     Links,
     /// Links that can be made slow.
     SlowLinks,
+    /// Links that drop packets by their port or their size.
+    SelectiveLinks,
+    /// The stderr of each node is a pipe, whose reader can hang.
+    LogCollectors,
     /// Disks that fail on command.
     FaultyDisks,
     /// Disks that can lose power.
@@ -44,6 +50,8 @@ pub enum Need {
     /// Commands that change files are usually killed at a random step first. A machine without
     /// `strace` skips that, and says so.
     KilledCommands,
+    /// The kernel counts the writes of a command, so that it can be paused after some.
+    PausedCommands,
     /// Access to the files of nodes.
     Files,
     /// Machines for more nodes.
@@ -60,6 +68,9 @@ impl Need {
                 Some("--install secured".to_owned())
             }
             Self::Placement if !can_move => Some("--placement and --nodes 4 or more".to_owned()),
+            Self::Groups if topology.first_groups() < 2 && !topology.placement => {
+                Some("--groups 2 or more".to_owned())
+            }
             Self::Spares if topology.spares == 0 || topology.placement => {
                 Some("the spare machines of `jepsen scale`".to_owned())
             }
@@ -92,6 +103,9 @@ impl Need {
         match self {
             Self::Links | Self::OnlyNodes => None,
             Self::SlowLinks => Some("a packet filter can't slow links down"),
+            Self::SelectiveLinks => Some("the rules there treat all packets of a link alike"),
+            Self::LogCollectors => Some("the runner doesn't own the nodes' stderr there"),
+            Self::Groups => Some("the hosts run only one group"),
             Self::Tracing => Some("the runner can't trace processes there"),
             Self::Clocks | Self::FaultyDisks => Some("no library is preloaded there"),
             Self::Files => Some("the runner has no access to the files there"),

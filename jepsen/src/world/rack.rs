@@ -171,6 +171,7 @@ impl Rack {
         for port in [Port::Client, Port::Peer] {
             network.expose(
                 machine,
+                port,
                 self.advertised(machine, port),
                 self.listening(machine, port),
             )?;

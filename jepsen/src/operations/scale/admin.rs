@@ -14,7 +14,7 @@ use crate::{
     operations::{Context, Cue},
     wait::{TIMEOUT, until},
     workload::groups::in_all_groups,
-    world::{cluster::Cluster, machine::was_killed},
+    world::{background, cluster::Cluster, machine::was_killed},
 };
 
 /// How often a command is tried that may end before it can be killed.
@@ -73,9 +73,7 @@ impl<'a> Admin<'a> {
     /// Starts `quorate`, which is killed when the result is dropped.
     pub(super) fn spawn(&self, line: &str) -> Result<Process> {
         self.context.note(format!("quorate {line} &"));
-        let mut process = Process::new(self.site.own("commands.log"));
-        process.start(self.site.cli(&line.split(' ').collect::<Vec<_>>())?)?;
-        Ok(process)
+        background::start(&self.site, line, "commands.log")
     }
 
     /// Kills `quorate` when the status of `witness` shows that it has begun. Returns false if it

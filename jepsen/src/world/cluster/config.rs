@@ -131,6 +131,24 @@ impl Cluster {
         Ok(cluster.write(0)?)
     }
 
+    /// Makes a new node without TLS join by its name when it starts, so that it needs no `member add`.
+    pub fn configure_by_name(&self, node: Node) -> Result<()> {
+        let config::Node { id, client, peer, http, advertise_client, advertise_peer } =
+            self.addresses(node);
+        let address = |member| self.addresses(member).advertise_client;
+        let members: Vec<_> = self.nodes().into_iter().map(address).collect();
+        let zone = self.zone(node).map(|zone| format!("zone = '{zone}'\n")).unwrap_or_default();
+        let text = format!(
+            "name = 'guest-{id}'\njoin = {members:?}\ndata_dir = '{}'\ngroups = {}\n{zone}\n\
+             [listen]\nclient = '{client}'\npeer = '{peer}'\nhttp = '{http}'\n\
+             advertise_client = '{advertise_client}'\nadvertise_peer = '{advertise_peer}'\n\n{}",
+            self.data_dir(node).display(),
+            self.settings.groups,
+            self.settings.sections,
+        );
+        Ok(std::fs::write(self.config_path(node), text)?)
+    }
+
     /// The addresses of a machine, and the id that a configuration file gives its node.
     #[must_use]
     pub fn addresses(&self, node: Node) -> config::Node {

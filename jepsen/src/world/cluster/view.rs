@@ -74,7 +74,7 @@ impl Cluster {
     pub fn has_healthy_majority(&self, view: &View, group: u32) -> bool {
         let Some(newest) = view.newest(group) else { return false };
         let voters = view.voters(group).into_iter();
-        let healthy = voters.filter(|node| self.machine(*node).is_healthy()).count();
+        let healthy = voters.filter(|node| self.machine(*node).owes_service(group)).count();
         // During a change, the old and the new voters each need a majority.
         let is_changing = newest.members.as_ref().is_some_and(|members| members.changing);
         if is_changing { healthy == newest.voters.len() } else { 2 * healthy > newest.voters.len() }

@@ -4,6 +4,7 @@
 //! needs a C compiler, as building the server does, but no root. [`LoopDisk`] can lose power, and needs
 //! root. [`batches`], [`damage`], [`tear`], [`find_record`] and [`find_large_records`] damage files.
 
+mod manifest;
 mod power;
 mod segment;
 mod small;
@@ -19,6 +20,7 @@ use anyhow::{Context as _, Result};
 
 use crate::world::preload;
 
+pub use manifest::Manifest;
 pub use power::LoopDisk;
 pub use segment::{Found, batches, damage, tear};
 pub use small::SmallDisk;

@@ -60,6 +60,18 @@ pub fn state_segments(data_dir: &Path) -> Result<Vec<PathBuf>> {
 
 /// The segments in the state of a node's replica of this group.
 pub fn group_segments(data_dir: &Path, group: u32) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(state_dir(data_dir, group)?)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|suffix| suffix == "seg") {
+            files.push(path);
+        }
+    }
+    Ok(files)
+}
+
+/// The folder of the current state of a node's replica of this group.
+pub(super) fn state_dir(data_dir: &Path, group: u32) -> Result<PathBuf> {
     // The folder of a replica that has moved here is named `GROUP-GENERATION`.
     let number = group.to_string();
     let folders = std::fs::read_dir(data_dir.join("groups"))?.collect::<Result<Vec<_>, _>>()?;
@@ -69,15 +81,7 @@ pub fn group_segments(data_dir: &Path, group: u32) -> Result<Vec<PathBuf>> {
         .filter(|folder| folder.path().join("CURRENT").exists())
         .find(|folder| folder.file_name().to_string_lossy().split('-').next() == Some(&number));
     let group = own.with_context(|| format!("{} lacks group {group}", data_dir.display()))?.path();
-    let state = group.join(std::fs::read_to_string(group.join("CURRENT"))?.trim_end());
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(state)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|suffix| suffix == "seg") {
-            files.push(path);
-        }
-    }
-    Ok(files)
+    Ok(group.join(std::fs::read_to_string(group.join("CURRENT"))?.trim_end()))
 }
 
 /// Finds large records among `served` in the newest segment of a stopped node's state; there may be none.
@@ -184,16 +188,21 @@ impl Stored {
     /// # Errors
     /// The file can't be written.
     pub fn damage(&self) -> Result<()> {
-        // A node truncates the files of a state that it has replaced.
-        if self.file.metadata()?.len() <= self.at {
-            return Ok(());
-        }
-        let mut byte = [0];
-        self.file.read_exact_at(&mut byte, self.at)?;
-        byte[0] ^= 1;
-        self.file.write_all_at(&byte, self.at)?;
-        Ok(self.file.sync_all()?)
+        flip_bit(&self.file, self.at)
     }
+}
+
+/// Flips a bit of the byte at this position.
+pub(super) fn flip_bit(file: &File, at: u64) -> Result<()> {
+    // A node truncates the files of a state that it has replaced.
+    if file.metadata()?.len() <= at {
+        return Ok(());
+    }
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, at)?;
+    byte[0] ^= 1;
+    file.write_all_at(&byte, at)?;
+    Ok(file.sync_all()?)
 }
 
 #[cfg(test)]

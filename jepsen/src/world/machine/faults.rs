@@ -5,7 +5,7 @@ use std::{process::ExitStatus, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::Machine;
+use super::{Machine, collector::Collector};
 use crate::{
     wait::{TIMEOUT, until},
     world::{clock::Clock, disk::FaultyDisk},
@@ -20,6 +20,11 @@ impl Machine {
     /// The control of its clocks.
     pub fn clock(&self) -> Result<&Clock> {
         self.clock.as_ref().context("the machine has clocks that can't be changed")
+    }
+
+    /// The reader of its program's stderr.
+    pub fn collector(&self) -> Result<&Collector> {
+        self.collector.as_deref().context("the machine has a stderr that can't block")
     }
 
     /// Lets the program exit, and keeps it from being started until [`Machine::release`].
@@ -78,18 +83,6 @@ impl Machine {
         };
         until("mounting a disk again", TIMEOUT, reboot).await?;
         self.release()
-    }
-
-    /// Records whether a fault keeps the machine from doing its work.
-    pub fn set_impaired(&self, is_impaired: bool) {
-        self.state.lock().is_impaired = is_impaired;
-    }
-
-    /// Whether its program runs, and neither a fault nor an operation affects it.
-    #[must_use]
-    pub fn is_healthy(&self) -> bool {
-        let state = self.state.lock();
-        state.process.is_running() && !state.is_impaired && !state.is_reserved
     }
 
     /// Records whether an operator works on this machine. Its program may then exit, and only faults

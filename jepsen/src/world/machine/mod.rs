@@ -4,7 +4,9 @@
 //! manager. The operator enables and disables the program, and a fault holds it down. The program
 //! runs when it is enabled and not held.
 
+pub mod collector;
 mod faults;
+mod health;
 mod process;
 mod shell;
 
@@ -21,7 +23,11 @@ use quorate_jepsen_core::ids::Node;
 use quorate_local::{Deadline, Usage};
 
 pub use self::process::was_killed;
-use self::process::{Host, Process};
+use self::{
+    collector::Collector,
+    health::Impairment,
+    process::{Host, Process},
+};
 use super::{
     clock::{self, Clock},
     disk::{FaultyDisk, LoopDisk, SmallDisk},
@@ -47,6 +53,7 @@ pub struct Machine {
     state: Mutex<State>,
     faulty_disk: Option<FaultyDisk>,
     clock: Option<Clock>,
+    collector: Option<Arc<Collector>>,
 }
 
 #[derive(Debug)]
@@ -58,7 +65,7 @@ struct State {
     is_enabled: bool,
     is_held: bool,
     has_power: bool,
-    is_impaired: bool,
+    impairment: Impairment,
     is_reserved: bool,
     /// The process groups of the operator's commands that run here.
     commands: Vec<u32>,
@@ -87,20 +94,32 @@ impl Machine {
             .provides(Need::Clocks)
             .then(|| Clock::new(parent, &name, rack.calendar.clone()))
             .transpose()?;
+        let log = parent.join(format!("{name}.log"));
+        let has_collector = stores && rack.provides(Need::LogCollectors);
+        let collector = has_collector.then(|| Collector::start(&log)).transpose()?;
         let state = Mutex::new(State {
-            process: Process::new(number, parent.join(format!("{name}.log"))),
+            process: Process::new(number, log, collector.clone()),
             launch: None,
             last_exit: None,
             is_enabled: false,
             is_held: false,
             has_power: true,
-            is_impaired: false,
+            impairment: Impairment::None,
             is_reserved: false,
             commands: Vec::new(),
             loop_disk,
             small_disk,
         });
-        Ok(Arc::new(Self { number, name, dir, rack: rack.clone(), state, faulty_disk, clock }))
+        Ok(Arc::new(Self {
+            number,
+            name,
+            dir,
+            rack: rack.clone(),
+            state,
+            faulty_disk,
+            clock,
+            collector,
+        }))
     }
 
     /// The folder on its disk.

@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result};
 use quorate_jepsen_core::ids::Node;
 use quorate_local::program;
 
+use super::collector::Collector;
 use crate::world::{
     network::{
         Lab,
@@ -60,6 +61,7 @@ pub(super) struct Process {
     /// Of the latest start.
     host: Host,
     here: quorate_local::Process,
+    collector: Option<Arc<Collector>>,
 }
 
 impl Deref for Process {
@@ -71,8 +73,8 @@ impl Deref for Process {
 }
 
 impl Process {
-    pub(super) fn new(node: Node, log: PathBuf) -> Self {
-        Self { node, host: Host::Here, here: quorate_local::Process::new(log) }
+    pub(super) fn new(node: Node, log: PathBuf, collector: Option<Arc<Collector>>) -> Self {
+        Self { node, host: Host::Here, here: quorate_local::Process::new(log), collector }
     }
 
     pub(super) fn start(&mut self, launch: &Launch, host: Host) -> Result<()> {
@@ -93,6 +95,9 @@ impl Process {
         };
         if let Host::Lab(lab) = &host {
             lab.hold(self.node, &mut command);
+        }
+        if let Some(collector) = &self.collector {
+            collector.attach(&mut command)?;
         }
         self.here.start(command).with_context(|| format!("node {}", self.node))?;
         self.host = host;
@@ -141,6 +146,10 @@ impl Process {
     pub(super) fn collect(&mut self) -> Result<Option<ExitStatus>> {
         let Some(status) = self.here.exited() else { return Ok(None) };
         self.here.wait_killed();
+        if let Some(collector) = &self.collector {
+            // The last line gives the reason for the exit.
+            collector.copy()?;
+        }
         self.check_connection(status)?;
         Ok(Some(self.of_process(status)))
     }

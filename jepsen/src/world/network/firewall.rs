@@ -12,6 +12,7 @@ use std::net::Ipv4Addr;
 use anyhow::{Context as _, Result};
 
 use super::{Condition, Gate};
+use crate::world::rack::Port;
 
 /// The mark of packets that the slow lane takes.
 pub(crate) const SLOW_MARK: u32 = 0x51;
@@ -32,10 +33,25 @@ pub(crate) enum Set {
     Replies,
     /// Packets are delayed.
     Slow,
+    /// Large packets are dropped.
+    Large,
+    /// Calls to the client port, and their replies, are exempt from the other sets.
+    ClientOpen,
+    /// The same for the peer port.
+    PeerOpen,
 }
 
 impl Set {
-    const ALL: [Self; 5] = [Self::Apart, Self::Calls, Self::Refused, Self::Replies, Self::Slow];
+    const ALL: [Self; 8] = [
+        Self::Apart,
+        Self::Calls,
+        Self::Refused,
+        Self::Replies,
+        Self::Slow,
+        Self::Large,
+        Self::ClientOpen,
+        Self::PeerOpen,
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -44,6 +60,9 @@ impl Set {
             Self::Refused => "refused",
             Self::Replies => "replies",
             Self::Slow => "slow",
+            Self::Large => "large",
+            Self::ClientOpen => "client_open",
+            Self::PeerOpen => "peer_open",
         }
     }
 }
@@ -97,6 +116,15 @@ pub(crate) fn elements(links: &BTreeMap<Hosts, Condition>) -> BTreeMap<(Set, Hos
         }
         if condition.replies != Gate::Open && !holds((from, to)) {
             all.insert((Set::Replies, back), ());
+        }
+        if condition.loses_large {
+            all.insert((Set::Large, (from, to)), ());
+            all.insert((Set::Large, back), ());
+        }
+        for (port, set) in [(Port::Client, Set::ClientOpen), (Port::Peer, Set::PeerOpen)] {
+            if !condition.applies_to(port) {
+                all.insert((set, (from, to)), ());
+            }
         }
         if !condition.delay.is_zero() || !condition.jitter.is_zero() || condition.bytes_per_s > 0 {
             all.insert((Set::Slow, (from, to)), ());

@@ -10,6 +10,11 @@ use quorate_jepsen_core::ids::Node;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::world::rack::Port;
+
+/// The largest packet that passes a link with a wrong MTU. The hosts assume 1,500 bytes.
+pub(super) const SMALL_MTU: usize = 1_400;
+
 /// The side that opens connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -57,6 +62,10 @@ pub struct Condition {
     pub jitter: Duration,
     /// Bytes a second in each direction; 0 for no limit.
     pub bytes_per_s: u64,
+    /// Large packets are dropped in both directions, and their sender isn't notified.
+    pub loses_large: bool,
+    /// The only port of the callee to which all of this applies; `None` for both.
+    pub port: Option<Port>,
 }
 
 /// The effect of a condition, counted in chunks of data.
@@ -68,6 +77,8 @@ pub struct Traffic {
     pub held_calls: u64,
     /// Chunks of replies that were held.
     pub held_replies: u64,
+    /// Chunks that were held because of their size.
+    pub held_large: u64,
     /// Chunks that were delayed.
     pub delayed: u64,
     /// Connections that were reset or refused.
@@ -79,29 +90,33 @@ pub(super) struct Counters {
     pub passed: AtomicU64,
     pub held_calls: AtomicU64,
     pub held_replies: AtomicU64,
+    pub held_large: AtomicU64,
     pub delayed: AtomicU64,
     pub reset: AtomicU64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Link {
-    condition: watch::Sender<Condition>,
+    client_port: watch::Sender<Condition>,
+    peer_port: watch::Sender<Condition>,
     pub counters: Counters,
 }
 
-impl Default for Link {
-    fn default() -> Self {
-        Self { condition: watch::Sender::new(Condition::default()), counters: Counters::default() }
-    }
-}
-
 impl Link {
-    pub(super) fn set(&self, condition: Condition) {
-        self.condition.send_replace(condition);
+    pub(super) fn set(&self, condition: &Condition) {
+        for port in [Port::Client, Port::Peer] {
+            let own =
+                if condition.applies_to(port) { condition.clone() } else { Condition::default() };
+            self.at(port).send_replace(own);
+        }
     }
 
-    pub(super) fn watch(&self) -> watch::Receiver<Condition> {
-        self.condition.subscribe()
+    fn at(&self, port: Port) -> &watch::Sender<Condition> {
+        if port == Port::Peer { &self.peer_port } else { &self.client_port }
+    }
+
+    pub(super) fn watch(&self, port: Port) -> watch::Receiver<Condition> {
+        self.at(port).subscribe()
     }
 
     pub(super) fn traffic(&self) -> Traffic {
@@ -111,6 +126,7 @@ impl Link {
             passed: get(&c.passed),
             held_calls: get(&c.held_calls),
             held_replies: get(&c.held_replies),
+            held_large: get(&c.held_large),
             delayed: get(&c.delayed),
             reset: get(&c.reset),
         }
@@ -130,6 +146,10 @@ impl Condition {
             Way::Calls => self.calls,
             Way::Replies => self.replies,
         }
+    }
+
+    pub(super) fn applies_to(&self, port: Port) -> bool {
+        self.port.is_none_or(|only| only == port)
     }
 
     pub(super) fn is_reset(&self) -> bool {

@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use quorate_jepsen_core::ids::Node;
 use tokio::task::JoinSet;
 
+use super::rack::Port;
 use hosts::Fleet;
 pub use lab::Lab;
 use link::Link;
@@ -73,7 +74,7 @@ impl Network {
     }
 
     /// In a network of proxies, starts the one from `from` to `to`, unless it runs.
-    pub fn expose(&self, node: Node, from: SocketAddr, to: SocketAddr) -> Result<()> {
+    pub fn expose(&self, node: Node, port: Port, from: SocketAddr, to: SocketAddr) -> Result<()> {
         let Kind::Proxies { shared, proxies } = &self.kind else { return Ok(()) };
         let mut proxies = proxies.lock();
         let proxy = proxies.entry(from).or_default();
@@ -81,7 +82,7 @@ impl Network {
             let listener = std::net::TcpListener::bind(from).with_context(|| from.to_string())?;
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            proxy.spawn(proxy::run(listener, node, to, shared.clone()));
+            proxy.spawn(proxy::run(listener, node, port, to, shared.clone()));
         }
         Ok(())
     }
@@ -111,7 +112,7 @@ impl Network {
     pub fn set(&self, changed: &[(Caller, Node)], condition: &Condition) -> Result<()> {
         match &self.kind {
             Kind::Proxies { shared, .. } => {
-                changed.iter().for_each(|link| shared.link(link.0, link.1).set(condition.clone()));
+                changed.iter().for_each(|link| shared.link(link.0, link.1).set(condition));
                 Ok(())
             }
             Kind::Lab(lab) => lab.set(Some((changed, condition))),
@@ -126,7 +127,7 @@ impl Network {
     pub fn heal(&self) -> Result<()> {
         match &self.kind {
             Kind::Proxies { shared, .. } => {
-                shared.links.lock().values().for_each(|link| link.set(Condition::default()));
+                shared.links.lock().values().for_each(|link| link.set(&Condition::default()));
                 Ok(())
             }
             Kind::Lab(lab) => lab.set(None),

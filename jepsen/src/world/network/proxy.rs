@@ -19,13 +19,20 @@ use tokio::{
 
 use super::{
     Caller, Shared,
-    link::{Condition, Gate, Link, Way},
+    link::{Condition, Gate, Link, SMALL_MTU, Way},
 };
+use crate::world::rack::Port;
 
-pub(super) async fn run(listener: TcpListener, node: Node, to: SocketAddr, shared: Arc<Shared>) {
+pub(super) async fn run(
+    listener: TcpListener,
+    node: Node,
+    port: Port,
+    to: SocketAddr,
+    shared: Arc<Shared>,
+) {
     forward::serve(listener, move |stream, from| {
         let shared = shared.clone();
-        async move { connection(stream, from, node, to, &shared).await }
+        async move { connection(stream, from, node, port, to, &shared).await }
     })
     .await;
 }
@@ -34,6 +41,7 @@ async fn connection(
     stream: TcpStream,
     from: SocketAddr,
     node: Node,
+    port: Port,
     to: SocketAddr,
     shared: &Shared,
 ) -> std::io::Result<()> {
@@ -43,7 +51,7 @@ async fn connection(
     let owner = pids.into_iter().find(|(pid, _)| socket.belongs_to(*pid));
     let caller = owner.map_or(Caller::Clients, |(_, node)| Caller::Node(node));
     let link = shared.link(caller, node);
-    let mut condition = link.watch();
+    let mut condition = link.watch(port);
     // If packets are dropped, the handshake does not reach the other side.
     if !open(&mut condition, Way::Calls, &link).await {
         return refuse(&stream, &link);
@@ -54,9 +62,9 @@ async fn connection(
         Err(_) => return refuse(&stream, &link),
     };
     // Jitter only affects times, so it need not be reproducible.
-    let line = Line { link: &link, jitter: Mutex::new(Seed::new(from.port().into())) };
+    let line = Line { link: &link, port, jitter: Mutex::new(Seed::new(from.port().into())) };
     let reset = {
-        let mut condition = link.watch();
+        let mut condition = link.watch(port);
         async move { condition.wait_for(Condition::is_reset).await.is_ok() }
     };
     tokio::select! {
@@ -105,12 +113,13 @@ fn held(link: &Link, way: Way) -> &AtomicU64 {
 /// One connection over a link.
 struct Line<'a> {
     link: &'a Link,
+    port: Port,
     jitter: Mutex<Seed>,
 }
 
 impl Policy for Line<'_> {
     fn transit(&self, length: usize) -> Transit {
-        let now = self.link.watch().borrow().clone();
+        let now = self.link.watch(self.port).borrow().clone();
         let mut transit = Transit { latency: now.delay, transmission: Duration::ZERO };
         if !now.jitter.is_zero() {
             let jitter_us = self.jitter.lock().below(now.jitter.as_micros() as u64 + 1);
@@ -125,12 +134,19 @@ impl Policy for Line<'_> {
         transit
     }
 
-    async fn admit(&self, direction: Direction, _chunk: &[u8]) -> bool {
+    async fn admit(&self, direction: Direction, chunk: &[u8]) -> bool {
         let way = match direction {
             Direction::Requests => Way::Calls,
             Direction::Answers => Way::Replies,
         };
-        open(&mut self.link.watch(), way, self.link).await
+        let mut condition = self.link.watch(self.port);
+        if chunk.len() > SMALL_MTU && condition.borrow().loses_large {
+            self.link.counters.held_large.fetch_add(1, Ordering::Relaxed);
+            if condition.wait_for(|now| !now.loses_large).await.is_err() {
+                return false;
+            }
+        }
+        open(&mut condition, way, self.link).await
     }
 
     fn delivered(&self) {

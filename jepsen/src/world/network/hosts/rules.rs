@@ -62,7 +62,7 @@ mod tests {
         assert!(of(A).contains("quorate_jepsen replies { 10.0.0.1 . 10.0.0.9 }"), "{}", of(A));
         assert!(!of(A).contains("calls {"), "{}", of(A));
         assert_eq!(of(A).matches("add element").count() + of(B).matches("add element").count(), 3);
-        assert_eq!(of(A).matches("flush set").count(), 5, "{}", of(A));
+        assert_eq!(of(A).matches("flush set").count(), 8, "{}", of(A));
     }
 
     #[test]

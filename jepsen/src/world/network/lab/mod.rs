@@ -27,6 +27,7 @@ use self::{namespace::Namespace, slow::SlowLane};
 use super::{
     Caller, Condition, Traffic,
     firewall::{self, Hosts, Set},
+    link::SMALL_MTU,
 };
 
 /// The port of every node for clients.
@@ -202,6 +203,7 @@ impl Lab {
                 passed: 0,
                 held_calls: packets(Set::Calls, link) + packets(Set::Apart, link),
                 held_replies: packets(Set::Replies, (link.1, link.0)),
+                held_large: packets(Set::Large, link),
                 delayed: delayed.unwrap_or_default(),
                 reset: packets(Set::Refused, link),
             })
@@ -216,6 +218,11 @@ fn table() -> String {
     // The slow lane's rule has priority 0, so it comes after these.
     let chain = format!(
         "chain forward {{ type filter hook forward priority -10; policy accept;\n\
+         tcp dport {CLIENT_PORT} ip saddr . ip daddr @client_open accept\n\
+         tcp sport {CLIENT_PORT} ip daddr . ip saddr @client_open accept\n\
+         tcp dport {PEER_PORT} ip saddr . ip daddr @peer_open accept\n\
+         tcp sport {PEER_PORT} ip daddr . ip saddr @peer_open accept\n\
+         meta length > {SMALL_MTU} ip saddr . ip daddr @large drop\n\
          ip saddr . ip daddr @apart drop\n{}\
          ip saddr . ip daddr @slow meta mark set {}\n}}\n",
         firewall::one_way(&ports),

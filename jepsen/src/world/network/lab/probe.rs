@@ -10,7 +10,10 @@ use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen_core::ids::Node;
 
 use super::{Caller, Lab, PEER_PORT};
-use crate::world::network::{Condition, Gate};
+use crate::world::{
+    network::{Condition, Gate},
+    rack::Port,
+};
 
 /// A link of the pair.
 pub(super) type Link = (Caller, Node);
@@ -152,6 +155,27 @@ pub fn reply_loss() -> Result<String> {
     let traffic = pair.0.traffic(&[THERE, BACK])?;
     ensure!(traffic[0].held_replies > 0 && traffic[1].held_replies == 0, "counters: {traffic:?}");
     Ok("a call arrived, and its reply was dropped".to_owned())
+}
+
+/// Checks that packets can be dropped by their port, and by their size.
+///
+/// # Errors
+/// It does not work.
+pub fn selective() -> Result<String> {
+    let pair = Pair::new()?;
+    pair.set(&[THERE], &Condition { port: Some(Port::Peer), ..calls(Gate::Hold) })?;
+    ensure!(timed_out(pair.dial_within(THERE, SOON)), "a closed port has answered");
+    pair.set(&[THERE], &Condition { port: Some(Port::Client), ..calls(Gate::Hold) })?;
+    let mut open = pair.dial(THERE).context("the other port")?;
+
+    pair.set(&[THERE], &Condition { loses_large: true, ..Condition::default() })?;
+    echo(&mut open).context("a small packet")?;
+    open.write_all(&[0; 4_000])?;
+    ensure!(timed_out(echo_within(&mut open, SOON)), "a large packet was not dropped");
+    ensure!(pair.0.traffic(&[THERE])?[0].held_large > 0, "the counters did not count it");
+    pair.0.set(None)?;
+    echo(&mut open).context("after healing")?;
+    Ok("packets were dropped by their port, and by their size".to_owned())
 }
 
 /// Checks that packets of a slow link are delayed until it is healed.

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::{
     Lab,
-    probe::{one_way, partition, reply_loss, slow},
+    probe::{one_way, partition, reply_loss, selective, slow},
 };
 
 fn possible() -> bool {
@@ -37,6 +37,11 @@ fn apart_is_both_ways_and_refused_is_at_once() -> Result<()> {
 #[test]
 fn a_lost_reply_was_sent() -> Result<()> {
     tried(reply_loss)
+}
+
+#[test]
+fn packets_are_dropped_by_port_and_by_size() -> Result<()> {
+    tried(selective)
 }
 
 #[test]
