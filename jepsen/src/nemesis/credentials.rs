@@ -186,7 +186,7 @@ fn site_with(strike: &Strike<'_>, file: &str) -> Result<Arc<Cluster>> {
 }
 
 /// Runs `quorate access`, and returns what it has printed.
-async fn access(site: &Cluster, words: &[&str]) -> Result<String> {
+pub(super) async fn access(site: &Cluster, words: &[&str]) -> Result<String> {
     let mut command = site.cli(&["access"])?;
     command.args(words).args(["--timeout", "20s"]);
     let ended = commands::output(command).await?;

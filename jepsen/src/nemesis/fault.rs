@@ -174,6 +174,22 @@ pub enum Fault {
         delay_ms: u64,
         bytes_per_s: u64,
     },
+    /// Another tenant sends far more than its quota of this rate.
+    RateQuota { bytes_per_s: u64 },
+    /// Another tenant keeps sending after it has stored its quota.
+    StorageQuota { bytes: u64 },
+    /// Another tenant's tails and fetches stop reading.
+    StalledReaders {
+        /// The streams of tails, each on a connection of its own.
+        streams: usize,
+    },
+    /// Another tenant leaves Kafka transactions open.
+    OpenTransactions {
+        /// At each gateway.
+        producers: usize,
+    },
+    /// Another tenant sends the largest legal requests.
+    LargeRequests,
     /// The members change.
     Member {
         change: Change,
@@ -229,6 +245,11 @@ impl Fault {
             Self::ExpiringToken { .. } => Kind::ExpiringToken,
             Self::Isolate { .. } => Kind::IsolateService,
             Self::SlowLine { .. } => Kind::SlowLine,
+            Self::RateQuota { .. } => Kind::RateQuota,
+            Self::StorageQuota { .. } => Kind::StorageQuota,
+            Self::StalledReaders { .. } => Kind::StalledReaders,
+            Self::OpenTransactions { .. } => Kind::OpenTransactions,
+            Self::LargeRequests => Kind::LargeRequests,
             Self::ArchiveRot => Kind::ArchiveRot,
             Self::RefuseCommits => Kind::RefuseCommits,
             Self::HungDisk => Kind::HungDisk,
@@ -317,12 +338,28 @@ impl Kind {
             Self::PowerAll => &[Need::Power],
             Self::ExpiringCertificate => &[Need::Secured],
             Self::ExpiringToken => &[Need::Secured, Need::AnyService],
+            Self::RateQuota | Self::StorageQuota => &[Need::Secured],
+            Self::StalledReaders | Self::LargeRequests => &[],
+            Self::OpenTransactions => &[Need::Service(Service::Kafka), Need::Transactions],
             Self::Member => &[Need::Newcomers, Need::Links],
             Self::KillService | Self::PauseService => &[Need::AnyService],
             Self::IsolateService => &[Need::AnyService, Need::Links],
             Self::SlowLine => &[Need::AnyService, Need::SlowLinks],
             Self::ServiceClock => &[Need::AnyService, Need::Clocks],
         }
+    }
+
+    /// Whether it is the load of another tenant, which impairs no machine.
+    #[must_use]
+    pub fn is_neighbour(self) -> bool {
+        matches!(
+            self,
+            Self::RateQuota
+                | Self::StorageQuota
+                | Self::StalledReaders
+                | Self::OpenTransactions
+                | Self::LargeRequests
+        )
     }
 
     /// The kinds that are possible in a topology.
@@ -426,6 +463,16 @@ named! {
         ExpiringCertificate = "expiring-certificate",
         /// Lets the token of a service expire, and replaces it.
         ExpiringToken = "expiring-token",
+        /// Adds a tenant that sends far more than its quota of bytes a second.
+        RateQuota = "rate-quota",
+        /// Adds a tenant that keeps sending after it has used up its quota of stored bytes.
+        StorageQuota = "storage-quota",
+        /// Adds a tenant whose tails and fetches stop reading.
+        StalledReaders = "stalled-readers",
+        /// Adds a tenant that leaves Kafka transactions open.
+        OpenTransactions = "open-transactions",
+        /// Adds a tenant that sends the largest legal requests.
+        LargeRequests = "large-requests",
         /// Kills a service (SIGKILL).
         KillService = "kill-service",
         /// Pauses a service (SIGSTOP).

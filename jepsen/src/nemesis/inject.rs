@@ -11,7 +11,7 @@ use super::{
     half_alive::{self, commands, damage, network, stderr},
     links,
     lost_files::{self, Files},
-    members, processes, rot,
+    members, neighbours, processes, rot,
     rotten_byte::{self, Place},
     shape::Shape,
     strike::{Effect, Strike},
@@ -120,6 +120,11 @@ impl Fault {
                 Self::ExpiringCertificate { target: one, restarts: !seed.one_in(3) }
             }
             Kind::ExpiringToken => Self::ExpiringToken { target: service },
+            Kind::RateQuota => Self::RateQuota { bytes_per_s: 100 << 10 },
+            Kind::StorageQuota => Self::StorageQuota { bytes: *seed.pick(&[1 << 20, 5 << 20]) },
+            Kind::StalledReaders => Self::StalledReaders { streams: 128 },
+            Kind::OpenTransactions => Self::OpenTransactions { producers: 16 },
+            Kind::LargeRequests => Self::LargeRequests,
             Kind::KillService => Self::Kill { target: service },
             Kind::PauseService => Self::Pause { target: service, delay_ms: 0 },
             Kind::IsolateService => {
@@ -185,6 +190,15 @@ impl Fault {
                 credentials::expire_certificate(strike, target, restarts).await
             }
             Self::ExpiringToken { target } => credentials::expire_token(strike, target).await,
+            Self::RateQuota { bytes_per_s } => {
+                neighbours::quotas::exceed_rate(strike, bytes_per_s).await
+            }
+            Self::StorageQuota { bytes } => neighbours::quotas::exceed_storage(strike, bytes).await,
+            Self::StalledReaders { streams } => neighbours::readers::stall(strike, streams).await,
+            Self::OpenTransactions { producers } => {
+                neighbours::transactions::leave_open(strike, producers).await
+            }
+            Self::LargeRequests => neighbours::large::send(strike).await,
             Self::Transfer => consensus::transfer(strike).await,
             Self::Snapshot => consensus::snapshot(strike).await,
             Self::FallBehind { follower } => consensus::fall_behind(strike, follower).await,

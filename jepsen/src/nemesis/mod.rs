@@ -17,6 +17,7 @@ mod links;
 pub mod lost_files;
 mod member_commands;
 pub mod members;
+mod neighbours;
 mod processes;
 mod rot;
 mod rotten_byte;

@@ -25,6 +25,9 @@ use crate::{
 /// The prefix of logs that faults create for themselves.
 pub const OWN_LOGS: &str = "fault/";
 
+/// The same for topics, whose names can't have a slash.
+pub const OWN_TOPICS: &str = "fault.";
+
 /// Between two steps of a fault that acts repeatedly.
 const STEP: Duration = Duration::from_millis(50);
 

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use self::schedule::Schedule;
 use crate::{
+    nemesis::fault::Kind,
     operations::Course,
     workload::kinds::{Clients, Workload},
     world::{
@@ -130,6 +131,10 @@ impl Plan {
         let needs = self.needs();
         if needs.contains(&Need::Power) && needs.contains(&Need::SmallDisks) {
             reasons.insert("disks that are filled are in memory, and can't lose power".to_owned());
+        }
+        let has_large_requests = self.schedule.kinds().contains(&Kind::LargeRequests);
+        if has_large_requests && topology.has(Service::Kafka) && needs.contains(&Need::SmallDisks) {
+            reasons.insert("the largest requests of Kafka don't fit on small disks".to_owned());
         }
         for (number, step) in (1..).zip(&self.schedule.steps) {
             let name = step.operation.name;

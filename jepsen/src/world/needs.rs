@@ -52,6 +52,8 @@ pub enum Need {
     KilledCommands,
     /// The kernel counts the writes of a command, so that it can be paused after some.
     PausedCommands,
+    /// Kafka gateways that accept transactions.
+    Transactions,
     /// Access to the files of nodes.
     Files,
     /// Machines for more nodes.

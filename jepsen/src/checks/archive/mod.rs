@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use self::ledger::Ledger;
 use crate::{
     finding::Finding,
-    nemesis::strike::OWN_LOGS,
+    nemesis::strike::{OWN_LOGS, OWN_TOPICS},
     workload::archive::RETAINED,
     world::{
         World,
@@ -35,7 +35,9 @@ const RECOVERY: Duration = Duration::from_secs(150);
 /// Whether a log belongs to a fault, to the application or to the product. The history doesn't have
 /// all calls about such a log.
 fn is_foreign(log: &str) -> bool {
-    [OWN_LOGS, "app", "_"].iter().any(|prefix| log.trim_start_matches('{').starts_with(prefix))
+    [OWN_LOGS, OWN_TOPICS, "app", "_"]
+        .iter()
+        .any(|prefix| log.trim_start_matches('{').starts_with(prefix))
 }
 
 /// Checks that each archive catches up, and has not forked.

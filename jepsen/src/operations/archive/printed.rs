@@ -10,7 +10,7 @@ use serde::Deserialize;
 use crate::{
     checks::archive::restored::{Cursor, Shown},
     finding::Finding,
-    nemesis::strike::OWN_LOGS,
+    nemesis::strike::{OWN_LOGS, OWN_TOPICS},
     workload::expiry::{EXPIRING, end_of_puts},
     world::{archive::records::read, commands},
 };
@@ -116,5 +116,7 @@ impl Plan {
 
 /// The audit log gets another name, and faults change their own logs at both sites.
 fn is_checked(log: &str) -> bool {
-    !log.ends_with(quorate_proto::route::AUDIT_LOG) && !log.starts_with(OWN_LOGS)
+    !log.ends_with(quorate_proto::route::AUDIT_LOG)
+        && !log.starts_with(OWN_LOGS)
+        && !log.starts_with(OWN_TOPICS)
 }

@@ -74,6 +74,12 @@ impl Cluster {
         Ok(profile)
     }
 
+    /// Connects to a secured cluster without a certificate, for calls that carry a token.
+    #[must_use]
+    pub fn connector_for_tokens(&self) -> Connector {
+        connector_with(Files { authorities: self.own("ca.pem"), ..Files::default() })
+    }
+
     /// A command of `quorate-node`.
     pub fn server(&self, words: &[&str]) -> Result<Command> {
         let mut command = self.rack.programs.command(Program::Node)?;
@@ -127,7 +133,10 @@ impl Cluster {
 /// Connects as the administrator, with the files in `dir` as they are then.
 pub(super) fn connector(dir: &Path) -> Connector {
     let own = Some((dir.join("client-root.pem"), dir.join("client-root.key")));
-    let files = Files { own, authorities: dir.join("ca.pem"), ..Files::default() };
+    connector_with(Files { own, authorities: dir.join("ca.pem"), ..Files::default() })
+}
+
+fn connector_with(files: Files) -> Connector {
     Connector::new(Some(Arc::new(move || {
         let material = Material::load(&files, UnixTime::now()).map_err(|why| why.to_string())?;
         let config = session::client(&material, Wanted::AnyNode, Protocol::Http2, Oldest::Tls13);

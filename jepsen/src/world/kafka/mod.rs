@@ -20,7 +20,9 @@ pub use self::{
     credentials::client_token,
     wire::KafkaUser,
 };
-use super::{World, cluster::Cluster, commands, machine::Machine, rack::Port, topology::Service};
+use super::{
+    World, cluster::Cluster, commands, machine::Machine, needs::Need, rack::Port, topology::Service,
+};
 use crate::{
     finding::Finding,
     wait::{TIMEOUT, until_slowly},
@@ -73,9 +75,11 @@ impl World {
             assert!(earlier.is_none(), "a site gets its gateways once");
             profiles.push(gateways.issue_profile(&self.site(*site)).await?);
         }
+        let has_transactions =
+            self.topology.kafka_transactions || self.rack.provides(Need::Transactions);
         for (id, machine) in (1..).zip(&gateways.machines) {
             let mut command = gateways.command(id, machine, &profiles)?;
-            command.args(self.topology.kafka_transactions.then_some("--kafka-transactions"));
+            command.args(has_transactions.then_some("--kafka-transactions"));
             machine.install(&command);
             machine.start()?;
             // Each site is the first one of some gateway.
@@ -137,7 +141,8 @@ impl Gateways {
         Ok(())
     }
 
-    fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+    /// Where clients reach them, in the order of their machines.
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.machines.iter().map(|machine| self.site.rack.advertised(machine.number, Port::Client))
     }
 

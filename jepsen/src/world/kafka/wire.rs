@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::{
     messages::{MetadataRequest, metadata_request::MetadataRequestTopic},
@@ -85,6 +85,7 @@ impl KafkaUser {
         let mut leaders = BTreeMap::new();
         for broker in &answer.brokers {
             let address = SocketAddr::new(broker.host.parse::<IpAddr>()?, broker.port.try_into()?);
+            ensure!(self.gateways.contains(&address), "{address} is no gateway of this site");
             let led = described.partitions.iter().filter(|own| own.leader_id == broker.node_id);
             leaders.extend(led.map(|partition| (partition.partition_index, address)));
         }

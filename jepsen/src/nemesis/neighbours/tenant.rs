@@ -1,0 +1,182 @@
+//! A neighbour's principal, its topic and its connections.
+
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result};
+use futures::future::try_join_all;
+use quorate_client::{
+    Client, Consistency,
+    topic::{Settings, Topic, TopicError},
+};
+
+use super::tally::Tally;
+use crate::{
+    nemesis::{
+        credentials::access,
+        strike::{OWN_TOPICS, Strike},
+    },
+    wait::{TIMEOUT, until_slowly},
+    world::{
+        cluster::Cluster,
+        kafka::{Connection, KafkaUser},
+    },
+};
+
+/// The timeout of a step during an operation, which may keep the site down while it waits for the fault.
+const TIMEOUT_IN_OPERATION: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Quota {
+    BytesPerSecond(u64),
+    StoredBytes(u64),
+}
+
+/// What a tenant gets.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Terms {
+    pub(super) partitions: u32,
+    /// It applies only where the cluster is secured.
+    pub(super) quota: Option<Quota>,
+}
+
+/// One Kafka gateway, as the tenant reaches it. Every gateway serves all partitions and transactions.
+#[derive(Debug)]
+pub(super) struct Gateway {
+    pub(super) name: String,
+    address: SocketAddr,
+    user: KafkaUser,
+}
+
+impl Gateway {
+    pub(super) async fn connect(&self) -> Result<Connection> {
+        self.user.connect(self.address).await
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Tenant {
+    pub(super) site: Arc<Cluster>,
+    /// The names of all its logs begin with this.
+    pub(super) prefix: String,
+    /// Its first partition is in the group at which the fault aims.
+    pub(super) topic: String,
+    pub(super) gateways: Vec<Gateway>,
+    pub(super) tally: Tally,
+    principal: String,
+    terms: Terms,
+    timeout: Duration,
+}
+
+impl Tenant {
+    /// Chooses its names. [`Tenant::add`] makes it known to the cluster.
+    pub(super) async fn new(strike: &Strike<'_>, terms: Terms) -> Result<Self> {
+        let principal = format!("neighbour-{}", strike.world.recorder.process());
+        let prefix = format!("{OWN_TOPICS}{principal}.");
+        let layout = strike.site.view().await.layout();
+        // A group that a split is about to add has no logs yet.
+        let names = (0..1_000).map(|number| format!("{prefix}{number}"));
+        let topic = names.min_by_key(|name| layout.group_of(name) != strike.group);
+        Ok(Self {
+            site: strike.site.clone(),
+            topic: topic.expect("there are names"),
+            prefix,
+            gateways: gateways(strike, &principal)?,
+            tally: Tally::default(),
+            principal,
+            terms,
+            timeout: if strike.is_during_operation { TIMEOUT_IN_OPERATION } else { TIMEOUT },
+        })
+    }
+
+    pub(super) async fn add(&self) -> Result<()> {
+        let rule = format!("read,append,create,configure:{}*", self.prefix);
+        let add = async || self.site.add_principal(&self.principal, &[&rule]).await;
+        self.until("adding the neighbour's principal", add).await?;
+        if let Some(quota) = self.terms.quota {
+            self.set_quota(quota).await?;
+        }
+        // A log counts against the quota of the principal that has created it.
+        let topics = self.client()?.topics();
+        let topic = Topic::new(&self.topic, self.terms.partitions, Settings::default());
+        let create = async || match topics.create(&topic).await {
+            Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
+            Err(why) => Err(why.into()),
+        };
+        self.until("creating the neighbour's topic", create).await
+    }
+
+    /// A quota of 0 is no limit.
+    pub(super) async fn set_quota(&self, quota: Quota) -> Result<()> {
+        let (option, bytes) = match quota {
+            Quota::BytesPerSecond(bytes) => ("--bytes-per-s", bytes),
+            Quota::StoredBytes(bytes) => ("--stored-bytes", bytes),
+        };
+        self.change_access(&["add", &self.principal, option, &bytes.to_string()]).await
+    }
+
+    pub(super) async fn remove(&self) -> Result<()> {
+        self.delete_logs().await?;
+        self.change_access(&["revoke", &self.principal]).await
+    }
+
+    pub(super) async fn delete_logs(&self) -> Result<()> {
+        let admin = self.site.client()?;
+        let topics = admin.topics();
+        let delete = async || {
+            if let Some(topic) = topics.lookup(&self.topic).await? {
+                topics.remove(&topic).await?;
+            }
+            let rest = admin.list_logs(&self.prefix, 0, None, &Consistency::linearizable()).await?;
+            try_join_all(rest.logs.iter().map(|log| admin.delete_log(&log.name, None))).await?;
+            Ok(())
+        };
+        self.until("deleting the neighbour's logs", delete).await
+    }
+
+    async fn change_access(&self, words: &[&str]) -> Result<()> {
+        if self.site.is_secured() {
+            let change = async || access(&self.site, words).await;
+            self.until("changing the neighbour's principal", change).await?;
+        }
+        Ok(())
+    }
+
+    /// Repeats a step of its preparation or removal until it succeeds.
+    pub(super) async fn until<T>(
+        &self,
+        what: &str,
+        step: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        let repeated = until_slowly(what, self.timeout, step);
+        // A single attempt may hang.
+        tokio::time::timeout(2 * self.timeout, repeated).await.with_context(|| what.to_owned())?
+    }
+
+    /// The file with its token, if the cluster is secured.
+    pub(super) fn token_file(&self) -> Option<PathBuf> {
+        self.site.is_secured().then(|| self.site.own(&format!("{}.token", self.principal)))
+    }
+
+    /// A client of the SDK, with its credentials.
+    pub(super) fn client(&self) -> Result<Client> {
+        let mut builder = Client::builder().endpoints(self.site.urls());
+        if let Some(token) = self.token_file() {
+            builder = builder.ca_file(self.site.own("ca.pem")).token_file(token);
+        }
+        Ok(builder.build()?)
+    }
+}
+
+/// The gateways that serve the site of the fault.
+fn gateways(strike: &Strike<'_>, principal: &str) -> Result<Vec<Gateway>> {
+    let world = strike.world;
+    let own = world.sites().into_iter().find(|(_, site)| Arc::ptr_eq(site, &strike.site));
+    let Some((site, _)) = own else { return Ok(Vec::new()) };
+    let serves = !world.topology.follow || site == world.source();
+    let Some(all) = world.gateways(site).filter(|_| serves) else { return Ok(Vec::new()) };
+    let gateways = all.machines.iter().zip(all.addresses()).map(|(machine, address)| {
+        let user = KafkaUser::new(world, site, principal)?;
+        Ok(Gateway { name: machine.name.clone(), address, user })
+    });
+    gateways.collect()
+}
