@@ -8,7 +8,7 @@
 //! - [`nemesis`]: faults, as data and as functions.
 //! - [`operations`]: what an operator does, while a fault may strike.
 //! - [`checks`]: promises that the history doesn't show. A broken one is a [`finding`], unless it
-//!   is [`known`].
+//!   is [`known`]. The [`scene`] tells them what is being played.
 //! - [`verdict`], [`report`]: the results of a run, and its page.
 //! - [`suite`]: the `jepsen` program, with the driver, the presets and the mutants.
 //! - [`run`]: a cluster with clients, for the tests of this crate.
@@ -27,6 +27,7 @@ pub mod record;
 pub mod report;
 pub mod run;
 pub mod say;
+pub mod scene;
 pub mod sdk;
 pub mod suite;
 pub mod verdict;

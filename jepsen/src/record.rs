@@ -18,13 +18,15 @@ use quorate_jepsen_core::{
     seed::Seed,
 };
 
-use crate::finding::Finding;
+use crate::{finding::Finding, known, scene::Scene};
 
 /// Something that belongs into the results, and that the history doesn't show.
 #[derive(Clone, Debug)]
 pub enum Remark {
     /// It makes the run invalid.
     Failure(Moment, String),
+    /// A known failure, which leaves the run valid.
+    Known(Moment, String),
     /// It makes the verdict unknown.
     Gap(String),
     /// It is only printed.
@@ -60,6 +62,7 @@ struct State {
     /// When an append was last refused.
     refused: Option<Instant>,
     remarks: Vec<Remark>,
+    scene: Scene,
     /// By activity, since they were last taken.
     latencies: BTreeMap<String, Vec<Duration>>,
     events: Vec<Event>,
@@ -82,6 +85,7 @@ impl Recorder {
             acknowledged: Vec::new(),
             refused: None,
             remarks: Vec::new(),
+            scene: Scene::default(),
             latencies: BTreeMap::new(),
             events: Vec::new(),
             file: BufWriter::new(file),
@@ -197,12 +201,30 @@ impl Recorder {
         self.state().refused.is_some_and(|at| at.elapsed() < time)
     }
 
-    /// Makes the run invalid, without ending it.
-    pub fn found(&self, finding: &Finding) {
-        self.failed(finding.to_string());
+    #[must_use]
+    pub fn scene(&self) -> Scene {
+        self.state().scene
     }
 
-    /// The same for a failure that is given as text.
+    pub fn change_scene(&self, change: impl FnOnce(&mut Scene)) {
+        change(&mut self.state().scene);
+    }
+
+    /// Makes the run invalid, unless this is a known failure under the current fault. The run goes on.
+    pub fn found(&self, finding: &Finding) {
+        match self.scene().fault.and_then(|fault| known::excuse(finding, fault)) {
+            Some(line) => self.known(line),
+            None => self.failed(finding.to_string()),
+        }
+    }
+
+    /// Records a known failure.
+    pub fn known(&self, line: String) {
+        self.fault(&line);
+        self.state().remarks.push(Remark::Known(self.now(), line));
+    }
+
+    /// Makes the run invalid, for a failure that is given as text.
     pub fn failed(&self, what: String) {
         self.fault(format!("FAILED: {what}"));
         self.state().remarks.push(Remark::Failure(self.now(), what));

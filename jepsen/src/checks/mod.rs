@@ -1,15 +1,18 @@
 //! What the product promises beyond the history: during a run, after each healing, and at the end.
 //!
-//! Every run has three checks, for which [`watch`] asks the nodes:
+//! Every run has these checks, for which [`watch`] asks the nodes:
 //! - `readable`: a record with a good copy on a live node stays readable.
-//! - `progress`: a group with a healthy majority makes progress.
+//! - [`bystander`]: a group with a healthy majority serves a tenant with a light load.
+//! - `leaders`, `memory`: each term has one leader, and no process grows beyond a limit.
 //! - `alarms`: if clients fail for long, an alarm says why, and after healing the alarms clear.
 
 mod alarms;
 pub mod archive;
+pub mod bystander;
+mod leaders;
+mod memory;
 mod outage;
 pub mod placement;
-mod progress;
 mod readable;
 pub mod sites;
 mod usage;

@@ -74,7 +74,7 @@ fn read_process(machine: &Machine) -> Result<Vec<Reading>> {
 
 /// The resident memory of a process without its mapped files. The kernel evicts those pages when it
 /// likes, which could hide a leak.
-fn anonymous_bytes(pid: u32) -> Result<u64> {
+pub(super) fn anonymous_bytes(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let field = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     let kib = field.context("the process has exited")?.trim_end_matches("kB").trim();

@@ -13,12 +13,15 @@ use tokio::{
 
 use super::{
     alarms::Silence,
-    progress::{Progress, stuck_groups},
+    bystander::{self, Bystander, Control, stuck_groups},
+    leaders::Leaders,
+    memory::Memory,
     readable::Readable,
     usage,
 };
 use crate::{
     verdict::timeline::{Mark, NodeSample, Timeline},
+    workload::loads::Hazards,
     world::{World, cluster::View},
 };
 
@@ -32,16 +35,18 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 pub struct Watch(JoinSet<Result<()>>);
 
 impl Watch {
-    #[must_use]
-    pub fn start(world: &Arc<World>, timeline: &Timeline) -> Self {
+    pub async fn start(world: &Arc<World>, timeline: &Timeline, hazards: Hazards) -> Result<Self> {
+        bystander::add_principals(world).await?;
         let mut tasks = JoinSet::new();
         let views = watch::Sender::new(None);
         tasks.spawn(sample(world.clone(), timeline.clone(), views.subscribe()));
-        tasks.spawn(check(world.clone(), views));
+        let control = Control::default();
+        tasks.spawn(control.clone().run(world.dir.clone()));
+        tasks.spawn(check(world.clone(), views, control, hazards));
         if world.topology.soak.is_some() {
             tasks.spawn(usage::sample(world.clone(), timeline.clone()));
         }
-        Self(tasks)
+        Ok(Self(tasks))
     }
 
     pub async fn stop(mut self) -> Result<()> {
@@ -88,16 +93,22 @@ async fn sample(
     }
 }
 
-#[derive(Default)]
 struct Site {
-    progress: Progress,
+    bystander: Bystander,
+    leaders: Leaders,
     silence: Silence,
 }
 
-async fn check(world: Arc<World>, first_site: watch::Sender<Option<View>>) -> Result<()> {
+async fn check(
+    world: Arc<World>,
+    first_site: watch::Sender<Option<View>>,
+    control: Control,
+    hazards: Hazards,
+) -> Result<()> {
     let recorder = &world.recorder;
     let mut watched: BTreeMap<usize, Site> = BTreeMap::new();
     let mut readable = Readable::new(world.seed.fork("readable"));
+    let mut memory = Memory::default();
     let mut acknowledged = 0;
     loop {
         let next = Instant::now() + CHECK_EVERY;
@@ -106,12 +117,20 @@ async fn check(world: Arc<World>, first_site: watch::Sender<Option<View>>) -> Re
             let stuck = stuck_groups(&site, &view).await;
             (number, site, view, stuck)
         });
-        for (number, site, view, stuck) in join_all(probes).await {
+        let probed = join_all(probes).await;
+        let tick = control.take();
+        watched.retain(|number, _| !world.site(*number).is_retired());
+        for (number, site, view, stuck) in probed {
             if number == 0 {
                 first_site.send_replace(Some(view.clone()));
             }
-            let own = watched.entry(number).or_default();
-            let mut findings = own.progress.observe(&site, &view, &stuck);
+            let own = watched.entry(number).or_insert_with(|| Site {
+                bystander: Bystander::new(&world, number, hazards.no_large_batches),
+                leaders: Leaders::default(),
+                silence: Silence::default(),
+            });
+            let mut findings = own.leaders.observe(&site, &view);
+            findings.extend(own.bystander.observe(&view, &stuck, tick).await?);
             let mut refuses = false;
             if number == world.source() {
                 let before = std::mem::replace(&mut acknowledged, recorder.acknowledged());
@@ -124,6 +143,9 @@ async fn check(world: Arc<World>, first_site: watch::Sender<Option<View>>) -> Re
                 recorder.found(&finding);
             }
         }
+        let is_waiting = watched.values().any(|site| site.bystander.is_waiting());
+        recorder.change_scene(|scene| scene.is_bystander_waiting = is_waiting);
+        memory.observe(&world);
         sleep_until(next).await;
     }
 }

@@ -15,14 +15,15 @@ use crate::world::{machine::Machine, needs::Need};
 pub(super) async fn jump(strike: &mut Strike<'_>, target: Target, seconds: i64) -> Result<Effect> {
     let machines = strike.aim(target).await?;
     mislead_archivers(strike, &machines);
+    let is_minority = machines.len() * 2 < strike.site.nodes().len();
+    if !is_minority {
+        // The groups' clocks may follow, and can't go back.
+        strike.world.expect_alarm(quorate_proto::alarms::CLOCK_WRONG);
+    }
     machines.iter().try_for_each(|machine| machine.clock()?.set(seconds))?;
     strike.last().await;
     let effect = effect(&machines);
-    let is_minority = machines.len() * 2 < strike.site.nodes().len();
-    if !is_minority {
-        // The groups' clocks may have followed, and can't go back.
-        strike.world.expect_alarm(quorate_proto::alarms::CLOCK_WRONG);
-    } else if Need::OnlyNodes.unmet_by(&strike.world.topology).is_none() {
+    if is_minority && Need::OnlyNodes.unmet_by(&strike.world.topology).is_none() {
         dates::check(strike).await?;
     }
     machines.iter().try_for_each(|machine| machine.clock()?.set(0))?;

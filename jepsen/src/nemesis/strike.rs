@@ -34,6 +34,10 @@ const STEP: Duration = Duration::from_millis(50);
 /// How long [`Strike::last_until`] waits. The checks of every run have had their time by then.
 const LONGEST: Duration = Duration::from_secs(40);
 
+/// A fault of this length stays on until the bystander is served, or has waited too long. Shorter ones
+/// are meant to end in the middle of the nodes' reaction.
+const JUDGED: Duration = Duration::from_secs(6);
+
 /// How far a fault has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
@@ -162,7 +166,12 @@ impl Strike<'_> {
         sleep(STEP).await;
         let now = self.world.recorder.moment();
         self.trace.healing = Some(now);
-        Duration::from_nanos(now.0 - from.0) < self.length
+        let recorder = &self.world.recorder;
+        let awaits_verdict = self.length >= JUDGED && recorder.scene().is_bystander_waiting;
+        let length = if awaits_verdict { self.length + LONGEST } else { self.length };
+        let is_on = Duration::from_nanos(now.0 - from.0) < length;
+        recorder.change_scene(|scene| scene.is_on = is_on);
+        is_on
     }
 
     /// Lets the fault last for its time.

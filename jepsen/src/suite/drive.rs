@@ -77,6 +77,7 @@ pub async fn run_plan(options: &Options, plan: &Plan) -> Result<Finished> {
     for remark in recorder.remarks() {
         timeline.add(&match remark {
             Remark::Failure(at, what) => Mark::Failure { at, what },
+            Remark::Known(at, what) => Mark::Known { at, what },
             Remark::Gap(what) => Mark::Gap { what },
             Remark::Summary(what) => Mark::Summary { what },
         })?;
@@ -107,7 +108,7 @@ async fn drive(
     let loads =
         Loads::start(world, &plan.clients, options.runner.clone(), settings::hazards(plan)).await?;
     let from = recorder.moment();
-    let watch = Watch::start(world, timeline);
+    let watch = Watch::start(world, timeline, settings::hazards(plan)).await?;
     let played = Player { world, loads: &loads, timeline }.play(plan).await;
     let has_failed = played.is_err();
     let played = record(recorder, played);

@@ -20,6 +20,7 @@ use crate::{
         Plan,
         schedule::{Step, Turn, Window},
     },
+    scene::Scene,
     verdict::timeline::{FaultMark, Mark, Timeline},
     workload::loads::Loads,
     world::World,
@@ -40,6 +41,7 @@ impl Player<'_> {
         for (number, turn) in plan.schedule.turns().into_iter().enumerate() {
             sleep_until(start + Duration::from_millis(turn.at_ms())).await;
             self.timeline.add(&Mark::Turn { at: self.world.recorder.moment(), number })?;
+            self.world.recorder.change_scene(|scene| *scene = Scene::of(turn));
             match turn {
                 Turn::Fault(window) => self.strike_alone(window, number).await?,
                 Turn::Operation(step) => {
@@ -52,6 +54,7 @@ impl Player<'_> {
             // All must be well before the next turn, or more would be broken than intended.
             let healthy = checks::after_healing(self.world, self.loads).await;
             healthy.with_context(|| format!("after {turn}"))?;
+            self.world.recorder.change_scene(|scene| *scene = Scene::default());
         }
         let number = plan.schedule.turns().len();
         self.timeline.add(&Mark::Turn { at: self.world.recorder.moment(), number })?;
@@ -132,6 +135,7 @@ impl Player<'_> {
         phase.send_replace(Phase::Injecting);
         let effect = fault.inject(&mut strike).await.with_context(|| format!("during {fault}"))?;
         self.world.machines().iter().for_each(|machine| machine.set_impaired(false));
+        recorder.change_scene(|scene| scene.is_on = false);
         recorder.fault(format!("healed {} ({})", fault.kind(), effect.what));
         let to = recorder.moment();
         // Samples, and the checks that rest on them, are of the first group of the first site.

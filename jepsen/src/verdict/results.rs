@@ -77,7 +77,7 @@ impl Results {
         for mark in marks {
             match mark {
                 Mark::Gap { what } => gaps.push(what.clone()),
-                Mark::Summary { what } => summaries.push(what.clone()),
+                Mark::Summary { what } | Mark::Known { what, .. } => summaries.push(what.clone()),
                 _ => {}
             }
         }

@@ -48,6 +48,8 @@ pub enum Mark {
         /// When it ended.
         to: Moment,
     },
+    /// A [known](crate::known) failure.
+    Known { at: Moment, what: String },
     /// A failure of the servers that is not in the history: a service that did not resume, or a node that
     /// exited unexpectedly.
     Failure {

@@ -87,6 +87,9 @@ pub struct Topology {
     /// A setting for all nodes.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// The bystander reports only lasting outages, so that a slow machine can't change the verdict.
+    #[arg(skip)]
+    pub untimed: bool,
     /// The disks of the nodes are small, even if no operation fills them.
     #[arg(skip)]
     pub small_disks: bool,
@@ -109,6 +112,7 @@ impl Default for Topology {
             archiving: Archiving::default(),
             soak: None,
             set: Vec::new(),
+            untimed: false,
             small_disks: false,
             spares: 0,
         }

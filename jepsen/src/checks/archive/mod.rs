@@ -32,10 +32,10 @@ const FORKED: &str = "archive-forked";
 /// An archiver compares clocks once a minute, and pauses before it replaces a second chain.
 const RECOVERY: Duration = Duration::from_secs(150);
 
-/// Whether a log belongs to a fault, to the application or to the product. The history doesn't have
+/// Whether a log belongs to a fault, the bystander, the application or the product. The history doesn't have
 /// all calls about such a log.
 fn is_foreign(log: &str) -> bool {
-    [OWN_LOGS, OWN_TOPICS, "app", "_"]
+    [OWN_LOGS, OWN_TOPICS, super::bystander::LOGS, "app", "_"]
         .iter()
         .any(|prefix| log.trim_start_matches('{').starts_with(prefix))
 }

@@ -14,10 +14,13 @@ use super::{
 };
 use crate::{nemesis::fault::Kind, suite::store};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// The results of turns are in the order from good to bad.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum State {
     Valid,
+    /// Its turn had a known failure, and no other.
+    Known,
     Invalid,
     Impossible,
     /// It has not run, or its fault had no effect, or its history could not be judged.
@@ -82,11 +85,11 @@ impl Grid {
 
     /// A failure may be rare, so a cell stays invalid until other programs have passed it.
     pub(super) fn add(&mut self, all: Vec<Judged>, run: &Path, build: &str) {
-        for Judged { pair, is_valid } in all {
+        for Judged { pair, state } in all {
             let cell = self.cells.get_mut(&pair).expect("the grid has every pair");
             cell.turns += 1;
-            if !(is_valid && cell.state == State::Invalid && cell.build == build) {
-                cell.state = if is_valid { State::Valid } else { State::Invalid };
+            if cell.turns == 1 || cell.build != build || state >= cell.state {
+                cell.state = state;
                 cell.run = Some(run.to_owned());
                 build.clone_into(&mut cell.build);
             }
@@ -100,7 +103,8 @@ impl Grid {
     /// The pairs that have never run, or have failed only with other programs.
     pub(super) fn open<'a>(&'a self, build: &'a str) -> impl Iterator<Item = &'a Pair> {
         let is_open = move |cell: &Cell| {
-            cell.state == State::NeverRun || (cell.state == State::Invalid && cell.build != build)
+            let has_failed = matches!(cell.state, State::Known | State::Invalid);
+            cell.state == State::NeverRun || (has_failed && cell.build != build)
         };
         self.cells.iter().filter(move |(_, cell)| is_open(cell)).map(|(pair, _)| pair)
     }
@@ -116,13 +120,13 @@ mod tests {
         let mut grid = Grid::new(&[(Kind::PowerAll, "no root".to_owned())].into());
         assert_eq!(grid.cells[&Feature::Placement.with(Kind::PowerAll)].state, State::Impossible);
         assert_eq!(grid.cells[&pair].state, State::NeverRun);
-        for (is_valid, build, state) in [
-            (true, "a", State::Valid),
-            (false, "a", State::Invalid),
-            (true, "a", State::Invalid),
-            (true, "b", State::Valid),
+        for (result, build, state) in [
+            (State::Valid, "a", State::Valid),
+            (State::Invalid, "a", State::Invalid),
+            (State::Valid, "a", State::Invalid),
+            (State::Valid, "b", State::Valid),
         ] {
-            grid.add(vec![Judged { pair: pair.clone(), is_valid }], Path::new("run"), build);
+            grid.add(vec![Judged { pair: pair.clone(), state: result }], Path::new("run"), build);
             assert_eq!(grid.cells[&pair].state, state);
             assert!(grid.open(build).all(|open| *open != pair));
             assert_eq!(grid.open("c").any(|open| *open == pair), state == State::Invalid);

@@ -187,6 +187,9 @@ impl Swarm {
             _ => "unknown".to_owned(),
         };
         eprintln!("plan {}: {verdict}: {}", plan.seed, ended.last_line);
+        for (_, what) in ended.run.iter().flat_map(Stored::known) {
+            eprintln!("plan {}: {what}", plan.seed);
+        }
         if let Some(run) = ended.run.filter(|_| ended.code == 1 && self.reduce_limit > 0) {
             self.reduce(&run).await?;
         }

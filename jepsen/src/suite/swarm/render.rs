@@ -12,12 +12,14 @@ use crate::{
 /// The page, in the store.
 pub const PAGE: &str = "grid.html";
 
-const STATES: [State; 4] = [State::Valid, State::Invalid, State::Impossible, State::NeverRun];
+const STATES: [State; 5] =
+    [State::Valid, State::Known, State::Invalid, State::Impossible, State::NeverRun];
 
 impl State {
     fn sign(self) -> &'static str {
         match self {
             Self::Valid => "+",
+            Self::Known => "k",
             Self::Invalid => "X",
             Self::Impossible => "-",
             Self::NeverRun => "?",
@@ -27,6 +29,7 @@ impl State {
     fn name(self) -> &'static str {
         match self {
             Self::Valid => "valid",
+            Self::Known => "known to fail",
             Self::Invalid => "invalid",
             Self::Impossible => "impossible",
             Self::NeverRun => "never run",

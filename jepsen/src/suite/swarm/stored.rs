@@ -6,7 +6,10 @@ use anyhow::{Context as _, Result};
 use quorate_jepsen_core::ids::Moment;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::feature::{Pair, Struck, pairs};
+use super::{
+    feature::{Pair, Struck, pairs},
+    grid::State,
+};
 use crate::{
     plan::{self, Plan},
     verdict::timeline::{self, Mark},
@@ -49,7 +52,7 @@ struct Versions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Judged {
     pub(super) pair: Pair,
-    pub(super) is_valid: bool,
+    pub(super) state: State,
 }
 
 fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
@@ -80,6 +83,14 @@ impl Stored {
             _ => "unhealthy",
         });
         anomalies.chain(failures).collect()
+    }
+
+    /// Its known failures.
+    pub(super) fn known(&self) -> impl Iterator<Item = (Moment, &str)> {
+        self.marks.iter().filter_map(|mark| match mark {
+            Mark::Known { at, what } => Some((*at, what.as_str())),
+            _ => None,
+        })
     }
 
     /// The turn that was being played at this moment.
@@ -118,10 +129,15 @@ impl Stored {
                 && !suspects_all
                 && self.results.cannot_be_judged.is_empty()
                 && failed_turn.is_none_or(|failed| number < failed);
-            if is_valid || is_invalid {
-                let pairs = pairs(&self.plan, turn, self.struck(number));
-                judged.extend(pairs.into_iter().map(|pair| Judged { pair, is_valid }));
-            }
+            let has_known = self.known().any(|(at, _)| self.turn_at(at) == Some(number));
+            let state = match (is_invalid, is_valid) {
+                (true, _) => State::Invalid,
+                (false, true) if has_known => State::Known,
+                (false, true) => State::Valid,
+                (false, false) => continue,
+            };
+            let pairs = pairs(&self.plan, turn, self.struck(number));
+            judged.extend(pairs.into_iter().map(|pair| Judged { pair, state }));
         }
         judged
     }
@@ -178,7 +194,7 @@ mod tests {
 
     fn of_mixed(run: &Stored) -> Vec<(Kind, bool)> {
         let own = run.judged().into_iter().filter(|judged| judged.pair.feature == "mixed");
-        own.map(|judged| (judged.pair.fault, judged.is_valid)).collect()
+        own.map(|judged| (judged.pair.fault, judged.state == State::Valid)).collect()
     }
 
     fn failed_at(at: u64) -> Stored {
@@ -194,6 +210,14 @@ mod tests {
         assert_eq!(of_mixed(&run), [(Kind::KillAll, true), (Kind::Transfer, true)]);
         run.results.cannot_be_judged.push("no replica was read back".into());
         assert_eq!(of_mixed(&run), []);
+    }
+
+    #[test]
+    fn a_known_failure_is_no_pass_but_later_turns_count() {
+        let mut run = run();
+        run.marks.push(Mark::Known { at: Moment(5), what: String::new() });
+        assert_eq!(run.judged()[0].state, State::Known);
+        assert_eq!(of_mixed(&run), [(Kind::KillAll, false), (Kind::Transfer, true)]);
     }
 
     #[test]
