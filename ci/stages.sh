@@ -353,6 +353,7 @@ stage_long_simulation() {
   jepsen/sim.sh run --from "$QUORATE_SEED" --seeds 2000 --keep-going
   jepsen/sim.sh run --theme placement --from "$QUORATE_SEED" --seeds 1000 --keep-going
   jepsen/sim.sh run --theme hung-disks --from "$QUORATE_SEED" --seeds 200 --keep-going
+  jepsen/sim.sh run --theme half-alive --from "$QUORATE_SEED" --seeds 200 --keep-going
   jepsen/sim.sh run --theme flaky-links --from "$QUORATE_SEED" --seeds 200 --keep-going
 }
 

@@ -15,8 +15,14 @@ use crate::{
     cluster::{self, Cluster, Shape},
     dice,
     invariants::{
-        Violation, access::Access, agreement::Agreement, leaders::Leaders, ownership, pipes,
-        retention, stalls::Stalls, succession::Succession,
+        Violation,
+        access::Access,
+        agreement::Agreement,
+        leaders::Leaders,
+        ownership, pipes, retention,
+        service::{self, Service},
+        stalls::Stalls,
+        succession::Succession,
     },
     nemesis::Nemesis,
     operator, placement, record,
@@ -195,7 +201,7 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
         principals: plan.principals.unwrap_or(principals),
         pipes: plan.pipes.unwrap_or(pipes),
     };
-    if matches!(plan.theme, Some(Theme::HungDisks | Theme::FlakyLinks)) {
+    if matches!(plan.theme, Some(Theme::HungDisks | Theme::FlakyLinks | Theme::HalfAlive)) {
         // Runs with pipes have no nodes of the first release, which report nothing in Hellos, and
         // keep their leases.
         return Shape { pipes: true, ..shape };
@@ -373,7 +379,10 @@ impl Run {
             return self.no_progress("placement could not be enabled".to_owned());
         }
         let begin = world::tick();
-        let end = begin + plan.fault_ticks;
+        let is_half_alive = plan.theme == Some(Theme::HalfAlive);
+        let fault_ticks =
+            plan.fault_ticks.max(if is_half_alive { service::FAULT_TICKS } else { 0 });
+        let end = begin + fault_ticks;
         self.schedule = match &plan.schedule {
             Some(schedule) => schedule.clone(),
             None => schedule::draw(&self.seed, &shape, plan.theme, begin, end),
@@ -397,7 +406,11 @@ impl Run {
         }
         let is_flaky = plan.theme == Some(Theme::FlakyLinks);
         let mut succession = is_flaky.then(|| Succession::begin(shape.groups));
-        self.go(plan.fault_ticks, |run| {
+        let mut service = is_half_alive.then(|| Service::begin(shape.groups));
+        self.go(fault_ticks, |run| {
+            if let Some(service) = &mut service {
+                service.look();
+            }
             if let Some(succession) = &mut succession {
                 succession.look(&mut run.found);
             }
@@ -406,6 +419,9 @@ impl Run {
             }
             false
         });
+        if let Some(service) = service {
+            service.end(&mut self.found);
+        }
         if let Some(cluster) = &mut self.cluster {
             self.nemesis.heal(cluster);
         }

@@ -6,6 +6,7 @@ pub mod leaders;
 pub mod ownership;
 pub mod pipes;
 pub mod retention;
+pub mod service;
 pub mod stalls;
 pub mod succession;
 

@@ -3,6 +3,7 @@
 
 mod fault;
 mod flaky_links;
+mod half_alive;
 mod hung_disks;
 mod moves;
 mod sites;
@@ -63,6 +64,9 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
     }
     if theme == Some(Theme::HungDisks) {
         return hung_disks::draw(&mut seed, shape, from);
+    }
+    if theme == Some(Theme::HalfAlive) {
+        return half_alive::draw(&mut seed, shape, from..to);
     }
     if theme == Some(Theme::FlakyLinks) {
         return flaky_links::draw(&mut seed, shape, from..to);

@@ -60,6 +60,8 @@ pub enum Theme {
     HungDisks,
     /// Resets and refusals that must cause no election, and then a kill that must cause one at once.
     FlakyLinks,
+    /// Some links of one node are cut or slow for the whole run, and the majority has to serve.
+    HalfAlive,
     /// Three chained sites, with one of the next four themes.
     Sites,
     /// Faults within and between sites, and of runners. The next three have these, too.
@@ -88,6 +90,7 @@ impl Theme {
         ("placement", Self::Placement),
         ("hung-disks", Self::HungDisks),
         ("flaky-links", Self::FlakyLinks),
+        ("half-alive", Self::HalfAlive),
         ("sites", Self::Sites),
         ("mirror", Self::Mirror),
         ("switch", Self::Switch),
@@ -155,6 +158,7 @@ impl Theme {
             Self::Partition => vec![5, 5, 6, 7, 17],
             Self::HungDisks => vec![1],
             Self::FlakyLinks => vec![0],
+            Self::HalfAlive => vec![5, 7, 10, 17],
             Self::Vote => vec![16],
             Self::Time => vec![4, 4, 12, 13],
             Self::Network => vec![7, 8, 9, 10],

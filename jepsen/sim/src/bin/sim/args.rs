@@ -98,7 +98,7 @@ pub struct Shape {
     #[arg(long, default_value_t = 6000)]
     pub fault_ms: u64,
     /// Kinds of faults: mixed, power, partition, vote, time, network, snapshot, flips, members, splits, placement or
-    /// hung-disks, flaky-links [default: drawn from the seed]. For three chained sites: mirror, switch, promotion, offline, or
+    /// hung-disks, flaky-links, half-alive [default: drawn from the seed]. For three chained sites: mirror, switch, promotion, offline, or
     /// sites for any of these.
     #[arg(long)]
     pub theme: Option<String>,
