@@ -3,6 +3,7 @@
 //!
 //! A run is one [`plan`]. Read in this order:
 //! - [`world`]: sites, services, their machines, and the network.
+//! - [`past`]: the data with which the first site can begin.
 //! - [`workload`]: the clients, which use [`direct`] requests or an [`sdk`].
 //! - [`record`]: the history that they write. [`readback`] adds the final state of all replicas.
 //! - [`nemesis`]: faults, as data and as functions.
@@ -21,6 +22,7 @@ pub mod finding;
 pub mod known;
 pub mod nemesis;
 pub mod operations;
+pub mod past;
 pub mod plan;
 pub mod readback;
 pub mod record;

@@ -126,6 +126,10 @@ pub enum Fault {
         /// The additional time of each write and sync.
         stall_ms: u32,
     },
+    /// A tenant replays logs of the past from the disk.
+    ColdReplay,
+    /// A tenant deletes and scans rows of the past that are not cached.
+    ColdRows,
     /// Writes and syncs hang until the fault ends.
     StallDisk { target: Target },
     /// Writes fail because the disk is full, until the node has stopped. It is restarted when the fault ends.
@@ -279,6 +283,8 @@ impl Fault {
             Self::RollingRestart => Kind::RollingRestart,
             Self::Transfer => Kind::Transfer,
             Self::SlowDisk { .. } => Kind::SlowDisk,
+            Self::ColdReplay => Kind::ColdReplay,
+            Self::ColdRows => Kind::ColdRows,
             Self::StallDisk { .. } => Kind::StallDisk,
             Self::DiskFull { .. } => Kind::DiskFull,
             Self::BitFlip { .. } => Kind::BitFlip,
@@ -331,6 +337,7 @@ impl Kind {
             Self::StallApply => &[Need::Tracing],
             Self::ClockJump | Self::FastClock => &[Need::Clocks],
             Self::OffForDays => &[Need::Clocks, Need::OnlyNodes],
+            Self::ColdReplay | Self::ColdRows => &[Need::Past, Need::FaultyDisks],
             Self::SlowDisk | Self::StallDisk | Self::HungDisk => &[Need::FaultyDisks],
             Self::DiskFull | Self::SyncError | Self::QuickRestart => &[Need::FaultyDisks],
             Self::BitFlip | Self::BitRot | Self::RottenByte | Self::LostFile => &[Need::Files],
@@ -421,6 +428,10 @@ named! {
         Transfer = "transfer",
         /// Slows down writes and syncs of a node.
         SlowDisk = "slow-disk",
+        /// Lets a tenant replay old logs from a slow disk (needs --past).
+        ColdReplay = "cold-replay",
+        /// Lets a tenant delete and scan old rows on a slow disk (needs --past).
+        ColdRows = "cold-rows",
         /// Makes writes and syncs of a node hang.
         StallDisk = "stall-disk",
         /// Fills the disk of a node, which must stop.

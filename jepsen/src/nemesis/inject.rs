@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate_jepsen_core::seed::Seed;
 
 use super::{
-    archives, clocks, consensus, credentials, disks,
+    archives, clocks, cold, consensus, credentials, disks,
     fault::{Fault, Kind},
     half_alive::{self, commands, damage, network, stderr},
     links,
@@ -95,6 +95,8 @@ impl Fault {
             Kind::RollingRestart => Self::RollingRestart,
             Kind::Transfer => Self::Transfer,
             Kind::SlowDisk => Self::SlowDisk { target, stall_ms: *seed.pick(&[5, 50, 300]) },
+            Kind::ColdReplay => Self::ColdReplay,
+            Kind::ColdRows => Self::ColdRows,
             // At most a minority: the others must go on.
             Kind::StallDisk => Self::StallDisk { target },
             Kind::DiskFull => Self::DiskFull { target: one },
@@ -204,6 +206,8 @@ impl Fault {
             Self::FallBehind { follower } => consensus::fall_behind(strike, follower).await,
             Self::PowerAll => disks::lose_power(strike).await,
             Self::SlowDisk { target, stall_ms } => disks::stall(strike, target, stall_ms).await,
+            Self::ColdReplay => cold::replay(strike).await,
+            Self::ColdRows => cold::delete_rows(strike).await,
             Self::StallDisk { target } => disks::stall(strike, target, u32::MAX).await,
             Self::ArchiveRot => archives::rot(strike).await,
             Self::RefuseCommits => archives::refuse_commits(strike).await,

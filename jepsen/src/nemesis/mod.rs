@@ -6,6 +6,7 @@
 
 mod archives;
 mod clocks;
+mod cold;
 mod consensus;
 mod credentials;
 mod dates;

@@ -2,6 +2,7 @@
 
 mod archive;
 mod gateways;
+mod past;
 pub mod schedule;
 
 use std::{collections::BTreeSet, fmt, path::Path};
@@ -69,6 +70,9 @@ impl Plan {
         if self.topology.small_disks {
             parts.push(("the topology".to_owned(), vec![Need::SmallDisks]));
         }
+        if self.topology.past {
+            parts.push(("the past".to_owned(), vec![Need::Past, Need::FaultyDisks]));
+        }
         for service in &self.topology.services {
             parts.push((format!("the service {}", service.name()), vec![Need::Service(*service)]));
         }
@@ -128,6 +132,7 @@ impl Plan {
             }
         }
         reasons.extend(archive::conflicts(self));
+        reasons.extend(past::conflicts(self));
         let needs = self.needs();
         if needs.contains(&Need::Power) && needs.contains(&Need::SmallDisks) {
             reasons.insert("disks that are filled are in memory, and can't lose power".to_owned());
@@ -169,6 +174,7 @@ impl fmt::Display for Plan {
         let topology = &self.topology;
         let mut parts = vec![format!("{} nodes", topology.nodes)];
         parts.extend((topology.install == Install::Secured).then(|| "secured".to_owned()));
+        parts.extend(topology.past.then(|| "a past".to_owned()));
         parts.extend(topology.follow.then(|| "following clients".to_owned()));
         parts.extend(topology.placement.then(|| "placement".to_owned()));
         parts.extend(topology.running_services().iter().map(|service| service.name().to_owned()));

@@ -56,6 +56,7 @@ const TRIALS: &[Trial] = &[
     Trial::any("power loss", Some(Need::Power), power),
     Trial::any("paused threads", Some(Need::Tracing), |_| threads()),
     Trial::any("wrong clocks", Some(Need::Clocks), clocks),
+    Trial::any("clocks of a past", Some(Need::Past), clocks),
     Trial::any("small disks", Some(Need::SmallDisks), small_disk),
     Trial::any("killed commands", Some(Need::KilledCommands), |_| commands::try_killing()),
 ];

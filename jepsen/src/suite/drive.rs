@@ -13,6 +13,7 @@ use super::{mutants, options::Options, play::Player, repeat_command, settings, s
 use crate::{
     checks::{self, watch::Watch},
     finding::as_result,
+    past::Past,
     plan::{self, Plan},
     record::{Recorder, Remark},
     report::{self, About, Counterpart, Planted, PlantedFault},
@@ -101,10 +102,15 @@ async fn drive(
     plan: &Plan,
 ) -> Result<()> {
     let recorder = &world.recorder;
-    world.start(plan.schedule.newcomers(), settings::sections(&plan.schedule.kinds())).await?;
+    let sections = settings::sections(&plan.schedule.kinds());
+    let mut past =
+        Past::start_world(world, &options.store, plan.schedule.newcomers(), sections).await?;
     let leader = world.site(0).wait_leader(0).await?;
     recorder.fault(format!("n{} leads term {}", leader.node, leader.term));
     world.start_services().await?;
+    if let Some(past) = &mut past {
+        past.resume(world).await?;
+    }
     let loads =
         Loads::start(world, &plan.clients, options.runner.clone(), settings::hazards(plan)).await?;
     let from = recorder.moment();
@@ -121,6 +127,9 @@ async fn drive(
         }
         let stopped = record(recorder, loads.stop(world).await);
         timeline.add(&Mark::Load { from, to: recorder.moment() })?;
+        if let Some(past) = past {
+            record(recorder, past.finish(world).await)?;
+        }
         checks::at_end(world, &loads).await.and(stopped)
     };
     match finish.await {

@@ -8,7 +8,11 @@ use super::{
     backend, doctor, mutants,
     options::{Backend, Options},
 };
-use crate::{nemesis::fault::Kind, plan::schedule::Schedule, world::needs::Need};
+use crate::{
+    nemesis::fault::Kind,
+    plan::schedule::Schedule,
+    world::{needs::Need, programs::Program},
+};
 
 /// Refuses faults that the backend does not have.
 pub fn check_backend(options: &Options, schedule: &Schedule, kinds: &[Kind]) -> Result<()> {
@@ -57,12 +61,19 @@ pub fn check_possible(options: &Options) -> Result<BTreeSet<Need>> {
         None => plan.check()?,
     }
     let topology = &requested.topology;
-    let has_only_nodes =
-        topology.is_plain() && topology.services.is_empty() && topology.set.is_empty();
+    if let Some(folder) = &topology.past_programs {
+        for program in [Program::Node, Program::Cli] {
+            program.in_folder(folder).context("--past-programs")?;
+        }
+    }
+    let has_only_nodes = topology.is_plain()
+        && topology.services.is_empty()
+        && topology.set.is_empty()
+        && !topology.past;
     anyhow::ensure!(
         backend::chosen(options)? != Some(Backend::Ssh)
             || (has_only_nodes && plan.schedule.steps.is_empty()),
-        "--backend ssh runs one group without TLS, settings, services or operations"
+        "--backend ssh runs one group without TLS, settings, services, operations or a past"
     );
     let needs = &plan.needs() | &needs_of(&asked);
     let missing = doctor::missing(&options.store, &needs)?;

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::{mutants, options::Options};
 use crate::{
     nemesis::fault::Kind,
+    past,
     plan::Plan,
     workload::loads::Hazards,
     world::{
@@ -40,12 +41,19 @@ pub(super) fn rack(options: &Options, plan: &Plan) -> Result<Arc<Rack>> {
     };
     let mutant = plan.mutant.as_deref().map(mutants::known).transpose()?;
     let planted = mutant.map(|mutant| Planted { program: mutant.program, name: mutant.name });
-    Rack::new(between, Programs { planted }, needs)
+    Rack::new(between, Programs { planted, ..Programs::default() }, needs)
 }
 
 /// The topology of a plan, with the settings that its faults need.
 pub(super) fn topology(plan: &Plan) -> Topology {
     let mut topology = plan.topology.clone();
+    if topology.past {
+        topology.set.insert(0, past::SMALL_CACHE.to_owned());
+    }
+    if plan.schedule.kinds().contains(&Kind::ColdReplay) {
+        // By default, the number of cores would decide whether tenants share a thread.
+        topology.set.insert(0, "threads=1".to_owned());
+    }
     if plan.schedule.kinds().contains(&Kind::RottenByte) {
         // Otherwise a read would not reach the damaged file.
         topology.set.insert(0, "reads.cache_mb=0".to_owned());

@@ -61,7 +61,7 @@ pub fn runs(store: &Path) -> Result<Vec<PathBuf>> {
         let name = name?;
         // A doctor that was killed leaves its folder behind.
         let is_probe = name.file_name().to_string_lossy().starts_with("doctor-");
-        if is_probe || !name.file_type()?.is_dir() {
+        if is_probe || name.file_name() == crate::past::FOLDER || !name.file_type()?.is_dir() {
             continue;
         }
         for run in fs::read_dir(name.path())? {

@@ -66,8 +66,7 @@ impl Clock {
     /// # Errors
     /// There is no libfaketime, or no C compiler.
     pub fn new(dir: &Path, name: &str, calendar: Calendar) -> Result<Self> {
-        let first = preload::library(dir, preload::CLOCK)?;
-        let libraries = format!("{}:{}", first.display(), library()?);
+        let libraries = libraries(dir)?;
         let offset = dir.join(format!("{name}.clock"));
         let clock =
             Self { libraries, offset, percent: 100.into(), was_wrong: false.into(), calendar };
@@ -126,6 +125,20 @@ impl Clock {
     pub fn governs(&self, pid: u32) -> Result<bool> {
         Ok(fs::read_to_string(format!("/proc/{pid}/maps"))?.contains("libfaketime"))
     }
+}
+
+/// The variables that set a program's wall clock back. A library is compiled in `dir` for that.
+pub fn days_ago(dir: &Path, days: u32) -> Result<Environment> {
+    Ok(vec![
+        ("LD_PRELOAD".to_owned(), libraries(dir)?),
+        ("FAKETIME".to_owned(), format!("-{days}d")),
+        ("FAKETIME_DONT_FAKE_MONOTONIC".to_owned(), "1".to_owned()),
+    ])
+}
+
+fn libraries(dir: &Path) -> Result<String> {
+    let first = preload::library(dir, preload::CLOCK)?;
+    Ok(format!("{}:{}", first.display(), library()?))
 }
 
 fn library() -> Result<String> {

@@ -20,6 +20,8 @@ pub enum Need {
     Spares,
     /// The replicas of a silent node are rebuilt soon.
     QuickRepairs,
+    /// The data of a past, which is written under clocks that are set back.
+    Past,
     /// This service.
     Service(Service),
     /// Archives in S3.
@@ -79,6 +81,7 @@ impl Need {
             Self::QuickRepairs if !topology.set.iter().any(|set| set == QUICK_REPAIRS) => {
                 Some(format!("--set {QUICK_REPAIRS}"))
             }
+            Self::Past if !topology.past => Some("--past".to_owned()),
             Self::Service(Service::Mirror) if topology.sites < 2 => Some("--sites 2".to_owned()),
             Self::Service(service) if !topology.has(service) => {
                 Some(format!("--services {}", service.name()))
@@ -109,7 +112,7 @@ impl Need {
             Self::LogCollectors => Some("the runner doesn't own the nodes' stderr there"),
             Self::Groups => Some("the hosts run only one group"),
             Self::Tracing => Some("the runner can't trace processes there"),
-            Self::Clocks | Self::FaultyDisks => Some("no library is preloaded there"),
+            Self::Clocks | Self::FaultyDisks | Self::Past => Some("no library is preloaded there"),
             Self::Files => Some("the runner has no access to the files there"),
             Self::Power => Some("the runner can't cut off the hosts' disks"),
             Self::Newcomers => Some("no host is left for one more node"),

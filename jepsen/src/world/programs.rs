@@ -1,9 +1,15 @@
 //! The programs under test, or their builds with planted faults.
 
-use std::{ffi::OsString, path::PathBuf, process::Command};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use quorate_local::program;
+
+use super::clock::Environment;
 
 /// The environment variable that selects the planted fault.
 const PLANTED: &str = "QUORATE_PLANTED";
@@ -17,6 +23,15 @@ pub enum Program {
 }
 
 impl Program {
+    /// Its path in the folder of another release.
+    pub fn in_folder(self, folder: &Path) -> Result<PathBuf> {
+        let path = folder.join(match self {
+            Self::Node => "quorate-node",
+            Self::Cli => "quorate",
+        });
+        path.canonicalize().with_context(|| format!("looking for {}", path.display()))
+    }
+
     /// The path of its build with planted faults. If it is missing, the error says how to build it.
     pub fn planted(self) -> Result<PathBuf> {
         let name = match self {
@@ -35,21 +50,27 @@ pub struct Planted {
 }
 
 /// The programs of a run.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Programs {
     pub planted: Option<Planted>,
+    /// The folder of another release, whose programs replace those of this build.
+    pub folder: Option<PathBuf>,
+    /// Variables for every command.
+    pub environment: Environment,
 }
 
 impl Programs {
     /// A command without arguments.
-    pub fn command(self, which: Program) -> Result<Command> {
+    pub fn command(&self, which: Program) -> Result<Command> {
         let planted = self.planted.filter(|planted| planted.program == which);
-        let path = match which {
+        let path = match (&self.folder, which) {
             _ if planted.is_some() => which.planted()?,
-            Program::Node => program::node()?,
-            Program::Cli => program::sibling("quorate", "jepsen/run.sh list")?,
+            (Some(folder), _) => which.in_folder(folder)?,
+            (None, Program::Node) => program::node()?,
+            (None, Program::Cli) => program::sibling("quorate", "jepsen/run.sh list")?,
         };
         let mut command = program::command(path);
+        command.envs(self.environment.iter().cloned());
         command.envs(planted.map(|planted| (PLANTED, planted.name)));
         Ok(command)
     }

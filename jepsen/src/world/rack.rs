@@ -60,7 +60,7 @@ pub struct Rack {
     pub calendar: Calendar,
     needs: BTreeSet<Need>,
     network: Option<Network>,
-    ports: Ports,
+    ports: Arc<Ports>,
     taken: Mutex<BTreeSet<u64>>,
 }
 
@@ -73,7 +73,7 @@ impl Rack {
             Between::Lab(lab) => Some(Network::in_lab(lab.clone())?),
             Between::Fleet(fleet) => Some(Network::in_fleet(fleet.clone())?),
         };
-        let ports = Ports::reserve(2 * PORTS_APART + BEHIND_PROXY)?;
+        let ports = Arc::new(Ports::reserve(2 * PORTS_APART + BEHIND_PROXY)?);
         Ok(Arc::new(Self {
             between,
             programs,
@@ -83,6 +83,26 @@ impl Rack {
             ports,
             taken: Mutex::default(),
         }))
+    }
+
+    /// A rack without faults, whose machines are called at the same addresses as those of this one.
+    /// Only one of the two may have machines at a time.
+    #[must_use]
+    pub fn at_same_addresses(&self, programs: Programs) -> Arc<Self> {
+        assert!(self.taken.lock().is_empty(), "the addresses of a rack are used once at a time");
+        let between = match &self.between {
+            Between::Proxies => Between::Nothing,
+            between => between.clone(),
+        };
+        Arc::new(Self {
+            between,
+            programs,
+            calendar: Calendar::default(),
+            needs: BTreeSet::new(),
+            network: None,
+            ports: self.ports.clone(),
+            taken: Mutex::default(),
+        })
     }
 
     /// Whether anything in the run has this need.

@@ -3,7 +3,11 @@
 use anyhow::Result;
 use futures::future::try_join_all;
 
-use super::{World, cluster::Settings, needs::Need};
+use super::{
+    World,
+    cluster::{Image, Settings},
+    needs::Need,
+};
 
 /// The manual's times for shared machines, and files that fit on small disks.
 const SHARED_MACHINE: [&str; 9] = [
@@ -45,8 +49,13 @@ impl World {
     }
 
     /// Installs the sites. `newcomers` can join a plain cluster, each on a new machine. `sections`
-    /// are for the configuration files of the first site.
-    pub async fn start(&self, newcomers: usize, sections: String) -> Result<()> {
+    /// are for the configuration files of the first site, and `image` has its data.
+    pub async fn start(
+        &self,
+        newcomers: usize,
+        sections: String,
+        image: Option<Image>,
+    ) -> Result<()> {
         self.open_archives().await?;
         let topology = &self.topology;
         let common = self.site_settings(topology.first_groups());
@@ -57,6 +66,7 @@ impl World {
             placement: topology.placement,
             has_zones: topology.placement || topology.spares > 0,
             sections,
+            image,
             ..common
         };
         // Mirrors must work between different numbers of groups.

@@ -1,6 +1,6 @@
 //! Which sites and services a run has.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
@@ -72,6 +72,13 @@ pub struct Topology {
     /// themselves. Their principals are carried to the mirror and to restored sites.
     #[arg(long)]
     pub follow: bool,
+    /// Start the first site with the data of a cluster that was in use, and then off for days (needs
+    /// libfaketime).
+    #[arg(long)]
+    pub past: bool,
+    /// A folder with quorate and quorate-node of an earlier release, which write that data.
+    #[arg(long, value_name = "FOLDER")]
+    pub past_programs: Option<PathBuf>,
     /// Services, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub services: Vec<Service>,
@@ -107,6 +114,8 @@ impl Default for Topology {
             placement: false,
             sites: 1,
             follow: false,
+            past: false,
+            past_programs: None,
             services: Vec::new(),
             kafka_transactions: false,
             archiving: Archiving::default(),

@@ -74,6 +74,7 @@ fn empty_plan(number: u64, seed: &mut Seed) -> Plan {
         placement,
         sites: 1 + u8::from(services.contains(&Service::Mirror)),
         services,
+        past: seed.one_in(3),
         set: CROWDED_MACHINE.map(String::from).into(),
         ..Topology::default()
     };

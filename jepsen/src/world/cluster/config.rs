@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate_jepsen_core::ids::Node;
 use quorate_local::{Builder, Membership, config};
 
-use super::Cluster;
+use super::{Cluster, Image};
 use crate::world::{
     programs::Program,
     rack::{Between, Port},
@@ -38,6 +38,8 @@ pub struct Settings {
     pub sections: String,
     /// Settings for the command line of all nodes, as `KEY=VALUE`. The last one of a key counts.
     pub set: Vec<String>,
+    /// The data that it begins with, instead of empty disks.
+    pub image: Option<Image>,
 }
 
 impl Default for Settings {
@@ -54,6 +56,7 @@ impl Default for Settings {
             has_zones: false,
             sections: sections.to_owned(),
             set: Vec::new(),
+            image: None,
         }
     }
 }

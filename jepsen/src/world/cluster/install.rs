@@ -11,9 +11,16 @@ use crate::{
     world::rack::Port,
 };
 
+/// The files of `init` that the operator keeps.
+pub(super) const CREDENTIALS: [&str; 4] =
+    ["ca.pem", "ca.key", "client-root.pem", "client-root.key"];
+
 impl Cluster {
     /// Starts all nodes, and waits until they serve.
     pub async fn install(&self) -> Result<()> {
+        if let Some(image) = &self.settings.image {
+            return self.start_from(image).await;
+        }
         if self.is_secured() {
             self.init().await?;
         } else {
@@ -49,7 +56,7 @@ impl Cluster {
         let init = ["init", "--groups", &groups, "--nodes", &joining];
         self.rack.unplug(first.number).await;
         let printed = self.run_twice(first.number, || self.set_up(first.number, &init)).await?;
-        for name in ["ca.pem", "ca.key", "client-root.pem", "client-root.key"] {
+        for name in CREDENTIALS {
             fs::copy(first.dir().join(name), self.own(name))?;
         }
         first.start()?;

@@ -7,7 +7,9 @@
 //! because an fsync on tmpfs proves nothing.
 
 mod certificates;
+mod cold;
 mod config;
+mod image;
 mod install;
 mod lifecycle;
 mod members;
@@ -37,6 +39,7 @@ use uuid::Uuid;
 use self::observer::Observer;
 pub use self::{
     config::{REMOVED, REPLICAS, Settings},
+    image::Image,
     view::{Leader, View},
 };
 use super::{
@@ -126,7 +129,8 @@ impl Cluster {
             seed,
             fate: Fate::Unfinished,
         });
-        let cluster_id = Uuid::new_v4();
+        let cluster_id =
+            settings.image.as_ref().map_or_else(Uuid::new_v4, |image| image.cluster_id);
         let cluster = Self { settings, rack, dir, numbers, cluster_id, endpoints, state };
         for _ in 0..cluster.settings.nodes {
             cluster.add_machine()?;

@@ -5,6 +5,7 @@
 //! root. [`batches`], [`damage`], [`tear`], [`find_record`] and [`find_large_records`] damage files.
 
 mod manifest;
+mod page_cache;
 mod power;
 mod segment;
 mod small;
@@ -14,6 +15,7 @@ use std::{
     fs::File,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result};
@@ -21,6 +23,7 @@ use anyhow::{Context as _, Result};
 use crate::world::preload;
 
 pub use manifest::Manifest;
+pub use page_cache::{evict_tree, sync_tree};
 pub use power::LoopDisk;
 pub use segment::{Found, batches, damage, tear};
 pub use small::SmallDisk;
@@ -67,6 +70,8 @@ impl Fault {
 
 const BYTES: u64 = 64;
 const DONE: u64 = 8;
+const READ_LATENCY_US: u64 = 9;
+const SLOW_READS: u64 = 10;
 
 /// The disk of one node.
 #[derive(Debug)]
@@ -135,8 +140,23 @@ impl FaultyDisk {
     /// # Errors
     /// The control file can't be read.
     pub fn done(&self) -> Result<u32> {
+        self.counter(DONE)
+    }
+
+    /// Delays each read that misses the page cache. This is no fault, so healing doesn't end it.
+    pub fn set_read_latency(&self, latency: Duration) -> Result<()> {
+        let micros = u32::try_from(latency.as_micros())?;
+        Ok(self.control.write_all_at(&micros.to_ne_bytes(), READ_LATENCY_US * 4)?)
+    }
+
+    /// How many reads were delayed.
+    pub fn slow_reads(&self) -> Result<u32> {
+        self.counter(SLOW_READS)
+    }
+
+    fn counter(&self, number: u64) -> Result<u32> {
         let mut word = [0; 4];
-        self.control.read_exact_at(&mut word, DONE * 4)?;
+        self.control.read_exact_at(&mut word, number * 4)?;
         Ok(u32::from_ne_bytes(word))
     }
 }

@@ -9,6 +9,8 @@
  *   word 3: writes end after half of their bytes, if not 0
  *   word 4: one bit of every n-th read is flipped, if not 0
  *   word 8: how often any of it was done (the tests want to know that it was)
+ *   word 9: microseconds every pread takes longer that misses the page cache
+ *   word 10: how many of those there were
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -19,11 +21,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { SYNC_ERROR, WRITE_ERROR, STALL_MS, SHORT_WRITES, FLIP_ONE_IN, DONE = 8 };
+enum { SYNC_ERROR, WRITE_ERROR, STALL_MS, SHORT_WRITES, FLIP_ONE_IN, DONE = 8, READ_LATENCY_US, SLOW_READS };
 
 static volatile uint32_t *control;
 static char folder[4096];
@@ -43,13 +46,16 @@ __attribute__((constructor)) static void begin(void) {
     control = map;
 }
 
-/* Whether a fault of this kind is on, and the descriptor is of a file it is meant for. */
-static uint32_t on(int fd, int word) {
-    if (!control || !control[word]) return 0;
+static int is_in_folder(int fd) {
     char link[32], path[4096];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     ssize_t length = readlink(link, path, sizeof path - 1);
-    if (length < (ssize_t)folder_length || strncmp(path, folder, folder_length) != 0) return 0;
+    return length >= (ssize_t)folder_length && strncmp(path, folder, folder_length) == 0;
+}
+
+/* Whether a fault of this kind is on, and the descriptor is of a file it is meant for. */
+static uint32_t on(int fd, int word) {
+    if (!control || !control[word] || !is_in_folder(fd)) return 0;
     __atomic_fetch_add((uint32_t *)&control[DONE], 1, __ATOMIC_RELAXED);
     return control[word];
 }
@@ -123,10 +129,39 @@ ssize_t read(int fd, void *bytes, size_t count) {
     return flip(fd, bytes, REAL(read)(fd, bytes, count));
 }
 
+/* Whether the page cache lacks a part of this range. Asking does not load anything. */
+static int is_uncached(int fd, size_t count, off64_t at) {
+    struct stat file;
+    if (fstat(fd, &file) != 0 || at >= file.st_size || !count) return 0;
+    if (count > (size_t)(file.st_size - at)) count = (size_t)(file.st_size - at);
+    size_t page = (size_t)getpagesize();
+    size_t before = (size_t)at % page;
+    unsigned char resident[256];
+    /* The beginning of a long range stands for all of it. */
+    size_t pages = (before + count + page - 1) / page;
+    if (pages > sizeof resident) pages = sizeof resident;
+    void *map = mmap(NULL, pages * page, PROT_READ, MAP_SHARED, fd, at - (off64_t)before);
+    if (map == MAP_FAILED) return 0;
+    int lacks = 0;
+    if (mincore(map, pages * page, resident) == 0)
+        for (size_t n = 0; n < pages; n++) lacks |= !(resident[n] & 1);
+    munmap(map, pages * page);
+    return lacks;
+}
+
+static void delay_read(int fd, size_t count, off64_t at) {
+    uint32_t latency_us = control ? control[READ_LATENCY_US] : 0;
+    if (!latency_us || !is_in_folder(fd) || !is_uncached(fd, count, at)) return;
+    __atomic_fetch_add((uint32_t *)&control[SLOW_READS], 1, __ATOMIC_RELAXED);
+    usleep(latency_us);
+}
+
 ssize_t pread(int fd, void *bytes, size_t count, off_t at) {
+    delay_read(fd, count, at);
     return flip(fd, bytes, REAL(pread)(fd, bytes, count, at));
 }
 
 ssize_t pread64(int fd, void *bytes, size_t count, off64_t at) {
+    delay_read(fd, count, at);
     return flip(fd, bytes, REAL(pread64)(fd, bytes, count, at));
 }
