@@ -201,7 +201,7 @@ pub(super) fn of(history: &History, marks: &[Mark]) -> Coverage {
         done.effective += usize::from(fault.count > 0);
         if fault.hit_leader {
             done.leaders += 1;
-        } else {
+        } else if !fault.kind.is_neighbour() {
             done.followers += 1;
         }
     }

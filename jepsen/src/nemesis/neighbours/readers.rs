@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     nemesis::strike::{Effect, Strike},
+    wait::TIMEOUT,
     world::kafka::{Connection, produce::topic_name},
 };
 
@@ -41,8 +42,8 @@ const TAILS_PER_STREAM: u64 = 16;
 /// The default of HTTP/2. The SDK's large windows would move the backlog into the runner's memory.
 const WINDOW_BYTES: u32 = 65_535;
 
-/// Between two new streams, so that their reads don't keep the machine busy.
-const STREAM_EVERY: Duration = Duration::from_millis(40);
+/// The streams that are being opened at one time. More would only keep the machine busy.
+const OPENING_STREAMS: usize = 2;
 
 /// The consumers at each gateway. Their answers exceed the memory that it has for all answers.
 const CONSUMERS: usize = 8;
@@ -57,21 +58,22 @@ pub async fn stall(strike: &mut Strike<'_>, streams: usize) -> Result<Effect> {
     host(strike, Terms { partitions: PARTITIONS, quota: None }, async |strike, tenant| {
         write_backlog(tenant, &mut strike.seed).await?;
         let leader = strike.leader().await?;
+        strike.begin();
+        // The fault lasts until all streams are open, so that a slow machine gets as many.
         let tails = async {
-            let mut stalled = Vec::new();
             let what = format!("streams stalled at n{leader}");
-            for _ in 0..streams {
-                stalled.extend(tenant.tally.count_success(&what, tail(tenant, leader)).await);
-                sleep(STREAM_EVERY).await;
-            }
-            std::future::pending::<()>().await;
+            let open = |_| tenant.tally.count_success(&what, tail(tenant, leader));
+            let opened = stream::iter(0..streams).map(open).buffer_unordered(OPENING_STREAMS);
+            // A node that limits its memory may keep further streams waiting.
+            let _stalled: Vec<_> = opened.take_until(sleep(TIMEOUT)).collect().await;
+            strike.last().await;
         };
         let gateways = (0..CONSUMERS).flat_map(|_| &tenant.gateways);
         let fetches = join_all(gateways.map(|gateway| stall_consumers(tenant, gateway)));
         // Dropping the readers closes their connections.
         tokio::select! {
-            () = strike.last() => Ok(()),
-            _ = async { tokio::join!(tails, fetches) } => unreachable!("the readers never end"),
+            () = tails => Ok(()),
+            _ = fetches, if !tenant.gateways.is_empty() => unreachable!("the consumers never end"),
         }
     })
     .await
