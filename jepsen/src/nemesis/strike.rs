@@ -155,6 +155,7 @@ impl Strike<'_> {
         if self.trace.from.is_none() {
             let hit: Vec<_> = self.trace.hit.iter().map(|node| format!("n{node}")).collect();
             recorder.fault(format!("{} -> {}", self.what, hit.join(" ")));
+            recorder.change_scene(|scene| scene.is_on = true);
             self.phase.send_replace(Phase::On);
         }
         *self.trace.from.get_or_insert_with(|| recorder.moment())

@@ -181,13 +181,13 @@ impl fmt::Display for Results {
         let c = &self.coverage;
         writeln!(
             f,
-            "{:<16} {:>6} {:>10} {:>8} {:>10}",
+            "{:<20} {:>6} {:>10} {:>8} {:>10}",
             "fault", "times", "effective", "leader", "followers"
         )?;
         for (kind, done) in &c.faults {
             writeln!(
                 f,
-                "{:<16} {:>6} {:>10} {:>8} {:>10}",
+                "{:<20} {:>6} {:>10} {:>8} {:>10}",
                 kind.name(),
                 done.times,
                 done.effective,

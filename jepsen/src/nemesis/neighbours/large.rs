@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     nemesis::strike::{Effect, Strike},
-    wait::TIMEOUT,
+    wait::{TIMEOUT, until_slowly},
     world::kafka::produce,
 };
 
@@ -98,7 +98,7 @@ async fn prepare_parts(tenant: &Tenant, client: &Client, value: &Bytes) -> Resul
     let create = async || {
         Ok(try_join_all(parts.iter().map(|part| client.create_log(&part.log, true))).await?)
     };
-    tenant.until("creating the neighbour's logs", create).await?;
+    until_slowly("creating the neighbour's logs", TIMEOUT, create).await?;
     Ok(parts)
 }
 

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     nemesis::strike::{Effect, Strike},
-    wait::TIMEOUT,
+    wait::{TIMEOUT, until_slowly},
     world::kafka::{Connection, produce::topic_name},
 };
 
@@ -90,7 +90,7 @@ async fn write_backlog(tenant: &Tenant, seed: &mut Seed) -> Result<()> {
                 _ => noise(seed, RECORD_BYTES),
             };
             let append = async || Ok(client.append(&log, [Record::new(value.clone())]).await?);
-            tenant.until("writing the neighbour's backlog", append).await?;
+            until_slowly("writing the neighbour's backlog", TIMEOUT, append).await?;
         }
     }
     Ok(())

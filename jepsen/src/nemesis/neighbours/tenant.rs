@@ -1,8 +1,8 @@
 //! A neighbour's principal, its topic and its connections.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use futures::future::try_join_all;
 use quorate_client::{
     Client, Consistency,
@@ -18,12 +18,9 @@ use crate::{
     wait::{TIMEOUT, until_slowly},
     world::{
         cluster::Cluster,
-        kafka::{Connection, KafkaUser},
+        kafka::{Connection, Gateways, KafkaUser},
     },
 };
-
-/// The timeout of a step during an operation, which may keep the site down while it waits for the fault.
-const TIMEOUT_IN_OPERATION: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Quota {
@@ -64,7 +61,6 @@ pub(super) struct Tenant {
     pub(super) tally: Tally,
     principal: String,
     terms: Terms,
-    timeout: Duration,
 }
 
 impl Tenant {
@@ -84,14 +80,13 @@ impl Tenant {
             tally: Tally::default(),
             principal,
             terms,
-            timeout: if strike.is_during_operation { TIMEOUT_IN_OPERATION } else { TIMEOUT },
         })
     }
 
     pub(super) async fn add(&self) -> Result<()> {
         let rule = format!("read,append,create,configure:{}*", self.prefix);
         let add = async || self.site.add_principal(&self.principal, &[&rule]).await;
-        self.until("adding the neighbour's principal", add).await?;
+        until_slowly("adding the neighbour's principal", TIMEOUT, add).await?;
         if let Some(quota) = self.terms.quota {
             self.set_quota(quota).await?;
         }
@@ -102,7 +97,7 @@ impl Tenant {
             Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
             Err(why) => Err(why.into()),
         };
-        self.until("creating the neighbour's topic", create).await
+        until_slowly("creating the neighbour's topic", TIMEOUT, create).await
     }
 
     /// A quota of 0 is no limit.
@@ -130,26 +125,15 @@ impl Tenant {
             try_join_all(rest.logs.iter().map(|log| admin.delete_log(&log.name, None))).await?;
             Ok(())
         };
-        self.until("deleting the neighbour's logs", delete).await
+        until_slowly("deleting the neighbour's logs", TIMEOUT, delete).await
     }
 
     async fn change_access(&self, words: &[&str]) -> Result<()> {
         if self.site.is_secured() {
             let change = async || access(&self.site, words).await;
-            self.until("changing the neighbour's principal", change).await?;
+            until_slowly("changing the neighbour's principal", TIMEOUT, change).await?;
         }
         Ok(())
-    }
-
-    /// Repeats a step of its preparation or removal until it succeeds.
-    pub(super) async fn until<T>(
-        &self,
-        what: &str,
-        step: impl AsyncFnMut() -> Result<T>,
-    ) -> Result<T> {
-        let repeated = until_slowly(what, self.timeout, step);
-        // A single attempt may hang.
-        tokio::time::timeout(2 * self.timeout, repeated).await.with_context(|| what.to_owned())?
     }
 
     /// The file with its token, if the cluster is secured.
@@ -167,15 +151,18 @@ impl Tenant {
     }
 }
 
-/// The gateways that serve the site of the fault.
-fn gateways(strike: &Strike<'_>, principal: &str) -> Result<Vec<Gateway>> {
+/// The number of the fault's site with its gateways, if any serve it.
+pub(super) fn serving_gateways(strike: &Strike<'_>) -> Option<(usize, Gateways)> {
     let world = strike.world;
-    let own = world.sites().into_iter().find(|(_, site)| Arc::ptr_eq(site, &strike.site));
-    let Some((site, _)) = own else { return Ok(Vec::new()) };
-    let serves = !world.topology.follow || site == world.source();
-    let Some(all) = world.gateways(site).filter(|_| serves) else { return Ok(Vec::new()) };
+    let (site, _) = world.sites().into_iter().find(|(_, site)| Arc::ptr_eq(site, &strike.site))?;
+    let gateways = world.gateways(site)?;
+    (!world.topology.follow || site == world.source()).then_some((site, gateways))
+}
+
+fn gateways(strike: &Strike<'_>, principal: &str) -> Result<Vec<Gateway>> {
+    let Some((site, all)) = serving_gateways(strike) else { return Ok(Vec::new()) };
     let gateways = all.machines.iter().zip(all.addresses()).map(|(machine, address)| {
-        let user = KafkaUser::new(world, site, principal)?;
+        let user = KafkaUser::new(strike.world, site, principal)?;
         Ok(Gateway { name: machine.name.clone(), address, user })
     });
     gateways.collect()

@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
 
 use super::{
     host, noise,
-    tenant::{Gateway, Quota, Tenant, Terms},
+    tenant::{Gateway, Quota, Tenant, Terms, serving_gateways},
 };
 use crate::{
     finding::Finding,
     nemesis::strike::{Effect, Strike},
-    wait::TIMEOUT,
+    wait::{TIMEOUT, until_slowly},
     world::kafka::{
         Connection, accepted,
         produce::{self, Transactional},
@@ -34,6 +34,11 @@ const ADD_PARTITIONS_VERSION: i16 = 3;
 
 /// Leaves the transactions of this many producers open at each gateway, and aborts them at the end.
 pub async fn leave_open(strike: &mut Strike<'_>, producers: usize) -> Result<Effect> {
+    if serving_gateways(strike).is_none() {
+        // A site that is being restored has none yet, and with `--follow` a mirror has none.
+        strike.site = strike.world.site(strike.world.source());
+        strike.group %= strike.site.known_groups();
+    }
     let quota = Some(Quota::StoredBytes(QUOTA_BYTES as u64));
     host(strike, Terms { partitions: 1, quota }, async |strike, tenant| {
         // The transactions expire if an operation keeps the neighbour from aborting them.
@@ -95,14 +100,15 @@ impl Producer<'_> {
             transaction.stage(&Bytes::from_static(b"never committed")).await?;
             Ok(transaction)
         };
-        let begun = self.tenant.until("beginning a transaction", begin);
+        // It gives up before the tally does, so that its last error is recorded.
+        let begun = until_slowly("beginning a transaction", TIMEOUT * 3 / 4, begin);
         self.tenant.tally.count_success(&self.what(), begun).await
     }
 
     /// A new epoch aborts the transaction of the previous one, whatever became of its connection.
     async fn abort(&self) -> Result<()> {
         let restart = async || self.initialize().await.map(drop);
-        self.tenant.until("aborting the neighbour's transaction", restart).await
+        until_slowly("aborting the neighbour's transaction", TIMEOUT, restart).await
     }
 
     async fn initialize(&self) -> Result<Transaction<'_>> {
