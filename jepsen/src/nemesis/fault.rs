@@ -364,6 +364,8 @@ impl Kind {
             Self::RateQuota
                 | Self::StorageQuota
                 | Self::StalledReaders
+                | Self::ColdReplay
+                | Self::ColdRows
                 | Self::OpenTransactions
                 | Self::LargeRequests
         )

@@ -11,10 +11,12 @@ use tokio::{
 };
 
 use super::{LIFETIME, PAUSE};
-use crate::{finding::Finding, record::Recorder, wait::TIMEOUT};
+use crate::{known, record::Recorder, wait::TIMEOUT};
 
 pub(super) const LOG: &str = "fault/past/jobs";
 pub(super) const CURSOR: &str = "workers";
+
+const STALLED: &str = "queue-stalled";
 
 const MAX_RETRIES: u64 = 4_000;
 
@@ -135,10 +137,11 @@ impl Worker {
             format!("{done} new jobs were done while {} retries wait", self.retries.waiting);
         if self.progress.is_stalled() {
             let what = format!("{EMPTY_CLAIMS} claims in a row got no new job of {LOG}; {state}");
-            self.recorder.found(&Finding { name: "queue-stalled", what });
+            known::judge(&self.recorder, STALLED, Some(what));
         } else if decided.is_err() {
             self.recorder.not_covered(format!("the queue of the past fails: {last_error}"));
         } else {
+            known::judge(&self.recorder, STALLED, None);
             self.recorder.summarize(format!("past: {state}"));
         }
     }
