@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# The fault suite with Kafka's clients. franz-go has a run for each group protocol and one with transactions, and Java and
-# librdkafka each have one with KIP-848. These must be valid, and a run with a careless client must not.
+# The fault suite with Kafka's clients. franz-go has a run for each group protocol, and Java and librdkafka each have one with
+# KIP-848. franz-go, librdkafka and KafkaJS each have one with transactions.
+# These must be valid, and a run with a careless client must not.
 # QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the runs of groups.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
@@ -18,15 +19,26 @@ store=$(mktemp -d -p "$BIN_DIR")  # on a real disk
 run() { "$BIN_DIR/jepsen" test --backend process --store "$store" "${@:2}" >"$store/$1.txt" 2>&1; }
 failed() { cat "$store/$1.txt"; die "$2: see above, and $store"; }
 
-sdks=(kafka kafka-kip848)
-for library in java librdkafka; do
-  code=0
-  "$ROOT/services/kafka/clients/check.sh" --members "$library" >/dev/null || code=$?
+# installs PROGRAM LIBRARY: fails if this machine can't install the library.
+installs() {
+  local code=0
+  "$ROOT/services/kafka/clients/check.sh" "--$1" "$2" >/dev/null || code=$?
   case $code in
-    0) sdks+=("kafka-$library") ;;
-    3) skipped "kafka-$library" "this machine can't install it" ;;
+    0) ;;
+    3) skipped "kafka-$2" "this machine can't install it"; return 1 ;;
     *) exit "$code" ;;
   esac
+}
+
+# transactions LIBRARY OPTION...
+transactions() {
+  run "transactions-$1" "${@:2}" --seed "${QUORATE_SEED:-$RANDOM}" || failed "transactions-$1" "transactions of $1 under faults"
+  good "$1: $(grep '^the transactions of' "$store/transactions-$1.txt")"
+}
+
+sdks=(kafka kafka-kip848)
+for library in java librdkafka; do
+  if installs members "$library"; then sdks+=("kafka-$library"); fi
 done
 
 for sdk in "${sdks[@]}"; do
@@ -35,9 +47,14 @@ for sdk in "${sdks[@]}"; do
   good "$sdk: $(grep '^the Kafka clients had' "$store/$sdk.txt")"
 done
 
-run transactions --plan "$ROOT/jepsen/scenarios/transactions.json" --seed "${QUORATE_SEED:-$RANDOM}" ||
-  failed transactions 'transactions under faults'
-good "$(grep '^the transactions of' "$store/transactions.txt")"
+transactions franz-go --plan "$ROOT/jepsen/scenarios/transactions.json"
+if installs transactions librdkafka; then
+  transactions librdkafka --plan "$ROOT/jepsen/scenarios/transactions-outages.json"
+fi
+if installs transactions kafkajs; then
+  transactions kafkajs --workload transactions --transactions-with kafkajs --install secured --nemesis kill,pause \
+    --rate 20 --time-limit 40 --nemesis-interval 10
+fi
 
 # The nodes have no faults here, so this also shows that those of the gateways lose answers.
 run careless-kafka --sdk careless-kafka --nemesis none --time-limit 30 || true

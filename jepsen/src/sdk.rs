@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
     process::Stdio,
     sync::Arc,
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -26,7 +27,7 @@ use crate::{
     wait::TIMEOUT,
     world::{
         World,
-        kafka::{RUNNER_SCRIPT, client_program},
+        kafka::{Library, RUNNER_SCRIPT, client_program},
         needs::Need,
         topology::Service,
     },
@@ -145,6 +146,18 @@ impl Runner {
             command: r#""$PROGRAM" application"#.to_owned(),
             _folder: None,
             variables: vec![("PROGRAM", client_program()?.into())],
+            has_one_address: false,
+        })
+    }
+
+    /// The client of a Kafka library for the workload `transactions`.
+    pub fn of_transactions(library: Library) -> Result<Self> {
+        let Some(command) = library.install()? else { return Self::of_application() };
+        Ok(Self {
+            sdk: Sdk::Kafka,
+            command,
+            _folder: None,
+            variables: Vec::new(),
             has_one_address: false,
         })
     }
@@ -282,6 +295,8 @@ pub struct Client {
     process: Child,
     commands: ChildStdin,
     answers: Lines<BufReader<ChildStdout>>,
+    /// See [`Client::giving_up_after`].
+    gives_up_after: Option<Duration>,
 }
 
 impl Client {
@@ -289,7 +304,14 @@ impl Client {
         let mut process = Command::from(command).kill_on_drop(true).spawn()?;
         let commands = process.stdin.take().expect("it is piped");
         let answers = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        Ok(Self { process, commands, answers })
+        Ok(Self { process, commands, answers, gives_up_after: None })
+    }
+
+    /// Makes a command that takes longer an ordinary error, instead of [`Unhealthy`]. The caller must then
+    /// replace the client, because the answer may still come.
+    #[must_use]
+    pub fn giving_up_after(self, time: Duration) -> Self {
+        Self { gives_up_after: Some(time), ..self }
     }
 
     /// Carries out a command.
@@ -316,11 +338,13 @@ impl Client {
             self.commands.write_all(format!("{command}\n").as_bytes()).await?;
             self.answers.next_line().await
         };
-        let wrong = match tokio::time::timeout(TIMEOUT, answer).await {
+        let limit = self.gives_up_after.unwrap_or(TIMEOUT);
+        let wrong = match tokio::time::timeout(limit, answer).await {
             Ok(Ok(Some(line))) => {
                 return serde_json::from_str(&line).with_context(|| format!("the answer {line}"));
             }
             Ok(_) => "has ended; clients.log may say why".to_owned(),
+            Err(_) if self.gives_up_after.is_some() => bail!("{} has timed out", command["do"]),
             Err(_) => format!("has not answered within {TIMEOUT:?}"),
         };
         Err(Unhealthy(format!("a client {wrong}; it was to {}", command["do"])).into())

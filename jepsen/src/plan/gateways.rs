@@ -67,8 +67,10 @@ impl Plan {
 mod tests {
     use super::*;
     use crate::{
-        nemesis::fault::Kind, plan::schedule::Schedule, workload::kinds::Clients,
-        world::topology::Topology,
+        nemesis::fault::Kind,
+        plan::schedule::Schedule,
+        workload::kinds::Clients,
+        world::{kafka::Library, needs::Need, topology::Topology},
     };
 
     fn plan(sdk: Sdk) -> Plan {
@@ -102,5 +104,15 @@ mod tests {
         whole.topology.sites = 2;
         assert!(whole.check().is_err());
         Plan::parse(include_str!("../../scenarios/transactions.json")).unwrap().check().unwrap();
+    }
+
+    #[test]
+    fn a_library_is_installed_for_transactions_and_refused_without_them() {
+        let mut plan =
+            Plan::parse(include_str!("../../scenarios/transactions-outages.json")).unwrap();
+        plan.check().unwrap();
+        assert!(plan.needs().contains(&Need::Library(Library::Librdkafka)));
+        plan.clients.workload = vec![Workload::Append];
+        assert!(plan.check().is_err());
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     operations::Course,
     workload::kinds::{Clients, Workload},
     world::{
+        kafka::Library,
         needs::Need,
         topology::{Install, Service, Topology},
     },
@@ -79,6 +80,12 @@ impl Plan {
         for workload in &self.clients.workload {
             parts.push((format!("the workload {}", workload.name()), workload.needs().to_vec()));
         }
+        if let Some(library) = self.clients.transactions_with {
+            parts.push((
+                format!("--transactions-with {}", library.name()),
+                vec![Need::Library(library)],
+            ));
+        }
         if let Some(sdk) = self.clients.sdk {
             parts.push((format!("--sdk {}", sdk.name()), sdk.needs().to_vec()));
         }
@@ -122,6 +129,8 @@ impl Plan {
                     "the workload transactions needs kafka_transactions in the topology".to_owned(),
                 );
             }
+        } else if self.clients.transactions_with.is_some() {
+            reasons.insert("--transactions-with needs --workload transactions".to_owned());
         }
         if topology.soak.is_some() {
             if self.clients.workload != [Workload::Application] || self.clients.sdk.is_some() {
@@ -179,6 +188,7 @@ impl fmt::Display for Plan {
         parts.extend(topology.placement.then(|| "placement".to_owned()));
         parts.extend(topology.running_services().iter().map(|service| service.name().to_owned()));
         parts.extend(self.clients.workload.iter().map(|workload| workload.name()));
+        parts.extend(self.clients.transactions_with.map(Library::name));
         let turns: Vec<_> = self.schedule.turns().iter().map(ToString::to_string).collect();
         let turns = if turns.is_empty() { "no faults".to_owned() } else { turns.join(", ") };
         write!(f, "{}; {turns}", parts.join(", "))

@@ -37,6 +37,11 @@ pub fn settle(options: &mut Options, needs: &BTreeSet<Need>) -> Result<()> {
     if needs.contains(&Need::Service(Service::Kafka)) {
         kafka::client_program()?;
     }
+    for need in needs {
+        if let Need::Library(library) = need {
+            library.install()?;
+        }
+    }
     let lab = match options.backend {
         Some(Backend::Process | Backend::Ssh) => None,
         Some(Backend::Netns) => Some(lab(needs).context("--backend netns")?),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::{KEEPER, LATE, Mix, PIPE, QUEUE, SPREAD};
 use crate::{
     sdk::Sdk,
-    world::{needs::Need, topology::Service},
+    world::{kafka::Library, needs::Need, topology::Service},
 };
 
 /// The clients of a run.
@@ -22,6 +22,10 @@ pub struct Clients {
     #[arg(long, value_enum, conflicts_with = "workload")]
     #[serde(default)]
     pub sdk: Option<Sdk>,
+    /// The Kafka library of the workload `transactions`, which is franz-go by default.
+    #[arg(long, value_enum, value_name = "LIBRARY")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transactions_with: Option<Library>,
     /// For the workload `groups`: a program on any version of the Rust SDK.
     #[arg(skip)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,7 +49,14 @@ impl Clients {
     /// These workloads, with twelve clients that do `rate` operations a second together.
     #[must_use]
     pub fn of(workloads: &[Workload], rate: u64) -> Self {
-        Self { workload: workloads.to_vec(), sdk: None, program: None, rate, concurrency: 12 }
+        Self {
+            workload: workloads.to_vec(),
+            sdk: None,
+            transactions_with: None,
+            program: None,
+            rate,
+            concurrency: 12,
+        }
     }
 
     /// The clients of all workloads that have a [`Mix`]. They share the rate and the concurrency.
@@ -108,6 +119,8 @@ pub enum Workload {
     Application,
     /// A topic that is written by key, and workers that share its partitions, stop and die.
     Keys,
+    /// Commands that compete for a lock, whose holders are evicted and killed.
+    Locks,
     /// Kafka groups that copy a topic in transactions, with workers that abort, crash and get fenced.
     Transactions,
 }
@@ -158,7 +171,7 @@ impl Workload {
             Self::Sites => return None,
             Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
             // These run next to their own clients, because the checks of every run watch appends.
-            Self::Application | Self::Keys | Self::Transactions => {
+            Self::Application | Self::Keys | Self::Locks | Self::Transactions => {
                 Mix { producers: 3, readers: 1, ..none }
             }
             Self::Idempotent => Mix { producers: writers, ..none },

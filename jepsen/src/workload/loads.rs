@@ -17,7 +17,8 @@ use super::{
     groups::GroupsLoad,
     keys::KeysLoad,
     kinds::{Clients, Workload},
-    retention,
+    locks::LocksLoad,
+    redrive, retention,
     sites::{self, SitesLoad},
     transactions::TransactionsLoad,
 };
@@ -75,6 +76,7 @@ pub struct Loads {
     pub archive: Mutex<Option<ArchiveLoad>>,
     direct: Mutex<Option<DirectLoad>>,
     keys: Mutex<Option<KeysLoad>>,
+    locks: Mutex<Option<LocksLoad>>,
     sites: Mutex<Option<SitesLoad>>,
     transactions: Mutex<Option<TransactionsLoad>>,
 }
@@ -95,9 +97,17 @@ impl Loads {
         if clients.workload.contains(&Workload::Keys) {
             keys = Some(KeysLoad::start(world, 0).await?);
         }
+        if clients.workload.contains(&Workload::Table) {
+            redrive::check(world).await;
+        }
+        let mut locks = None;
+        if clients.workload.contains(&Workload::Locks) {
+            locks = Some(LocksLoad::start(world, 0, hazards.fast_clocks)?);
+        }
         let mut transactions = None;
         if clients.workload.contains(&Workload::Transactions) {
-            transactions = Some(TransactionsLoad::start(world).await?);
+            let library = clients.transactions_with.unwrap_or_default();
+            transactions = Some(TransactionsLoad::start(world, library).await?);
         }
         let mut logs = Vec::new();
         let mut direct = None;
@@ -153,6 +163,7 @@ impl Loads {
             archive: Mutex::new(archive),
             direct: Mutex::new(direct),
             keys: Mutex::new(keys),
+            locks: Mutex::new(locks),
             sites: Mutex::new(sites),
             transactions: Mutex::new(transactions),
         })
@@ -170,6 +181,9 @@ impl Loads {
         }
         if let Some(keys) = &*self.keys.lock().await {
             keys.until_served().await?;
+        }
+        if let Some(locks) = &*self.locks.lock().await {
+            locks.until_served().await?;
         }
         if let Some(transactions) = &*self.transactions.lock().await {
             transactions.until_served().await?;
@@ -219,6 +233,9 @@ impl Loads {
         if let Some(keys) = &mut *self.keys.lock().await {
             // Its topic is not mirrored, so the new site gets a new one.
             *keys = KeysLoad::start(world, handover.to).await?;
+        }
+        if let Some(locks) = &mut *self.locks.lock().await {
+            locks.move_to(world, handover.to).await?;
         }
         if let Some(application) = &self.application {
             application.lock().await.move_to(world, handover.to, handover.may_lose_since).await?;
@@ -279,6 +296,9 @@ impl Loads {
             if let Some(application) = &self.application {
                 application.lock().await.note_expiry(max_age);
             }
+        }
+        if let Some(locks) = self.locks.lock().await.take() {
+            locks.stop().await?;
         }
         if let Some(direct) = self.direct.lock().await.take() {
             direct.stop().await?;

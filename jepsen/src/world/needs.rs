@@ -3,7 +3,10 @@
 //! A need of the topology is checked before the run starts. A need of the equipment makes the run
 //! provide it, and `doctor` checks that this machine can.
 
-use super::topology::{Install, Service, Topology};
+use super::{
+    kafka::Library,
+    topology::{Install, Service, Topology},
+};
 
 /// The setting for [`Need::QuickRepairs`].
 pub const QUICK_REPAIRS: &str = "membership.replace_after_s=20";
@@ -56,6 +59,8 @@ pub enum Need {
     PausedCommands,
     /// Kafka gateways that accept transactions.
     Transactions,
+    /// This Kafka library, which the run installs.
+    Library(Library),
     /// Access to the files of nodes.
     Files,
     /// Machines for more nodes.

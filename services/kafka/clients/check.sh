@@ -19,6 +19,7 @@ Usage: services/kafka/clients/check.sh [--against quorate|apache] [CLIENT...]
        services/kafka/clients/check.sh --lint
        services/kafka/clients/check.sh --decode FILE   (from packing/tests/mutations.rs)
        services/kafka/clients/check.sh --members java|librdkafka   (from the fault suite)
+       services/kafka/clients/check.sh --transactions librdkafka|kafkajs   (from the fault suite)
 
 Without arguments, all clients run against both servers. They are installed into target/peers/kafka-clients.
 
@@ -41,6 +42,11 @@ lint() {
     (cd "$ROOT" && shellcheck --external-sources "$HERE/check.sh")
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
+  fi
+  if command -v node >/dev/null; then
+    for script in "$HERE"/node/*.cjs; do node --check "$script"; done
+  else
+    skipped kafkajs 'there is no Node.js'
   fi
   command -v gofmt >/dev/null || { skipped go 'there is no Go'; return; }
   [[ -z $(gofmt -l "$HERE/go") ]] || die "Go files are not formatted" "gofmt -w $HERE/go"
@@ -171,12 +177,34 @@ members() {
   esac
 }
 
+# transactions LIBRARY: the same for the program that runs transactions, but the command is one line for a shell.
+transactions() {
+  # The runs of a swarm start together.
+  mkdir -p "$TOOLS"
+  exec 9>"$TOOLS/installing"
+  flock 9
+  case $1 in
+    librdkafka)
+      has_pip >&2 || { echo 'it needs pip' >&2; exit 3; }
+      install confluent-kafka >&2
+      printf '%q ' env "PYTHONPATH=$TOOLS/python" python3 -B "$HERE/python/transactions.py"
+      ;;
+    kafkajs)
+      command -v npm >/dev/null || { echo 'it needs npm' >&2; exit 3; }
+      install kafkajs >&2
+      printf '%q ' env "NODE_PATH=$TOOLS/node/node_modules" node "$HERE/node/transactions.cjs"
+      ;;
+    *) usage >&2; exit 2 ;;
+  esac
+}
+
 servers=(apache quorate)
 case ${1:-} in
   -h | --help) usage; exit ;;
   --lint) lint; exit ;;
   --decode) decode "${2:?a file}"; exit ;;
   --members) members "${2:?java or librdkafka}"; exit ;;
+  --transactions) transactions "${2:?librdkafka or kafkajs}"; exit ;;
   --against) servers=("${2:?quorate or apache}"); shift 2 ;;
 esac
 runner=(python3 -u "$HERE/run.py")

@@ -65,6 +65,14 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// A batch that follows a retriable failure never gets a sequence error (docs/reference/kafka.md).
+    pub fn check_sequences(&self) -> Checked {
+        match self.evidence.sequence_errors.first() {
+            Some(error) => broken("txn-sequence-error", error.clone()),
+            None => Ok(()),
+        }
+    }
+
     fn check_visible_records(&self, reader: &str, contents: &Contents) -> Checked {
         for (log, offset, value) in records(contents) {
             let seen = format!("{reader} got {value:?} at offset {offset} of {log}");
@@ -96,7 +104,7 @@ impl<'a> Checker<'a> {
 
     /// An input always has its outputs in the same logs, so a repetition is in the same log as the original.
     fn check_once_and_in_order(&self) -> Checked {
-        let mut seen: BTreeMap<(&str, Protocol, u32), BTreeSet<u64>> = BTreeMap::new();
+        let mut seen: BTreeMap<(&str, Option<Protocol>, u32), BTreeSet<u64>> = BTreeMap::new();
         for (log, offset, value) in records(&self.evidence.stored) {
             let (transaction, Output { input, .. }) = self.sent[value];
             let inputs = seen.entry((log, transaction.group, input.partition)).or_default();
@@ -152,7 +160,7 @@ impl<'a> Checker<'a> {
 
     fn check_progress(&self) -> Checked {
         // The offsets of each input partition's outputs in a log. They rise with the input, as was checked.
-        let mut outputs: BTreeMap<(Protocol, &str), BTreeMap<Input, u64>> = BTreeMap::new();
+        let mut outputs: BTreeMap<(Option<Protocol>, &str), BTreeMap<Input, u64>> = BTreeMap::new();
         for (log, offset, value) in records(&self.evidence.stored) {
             let (transaction, output) = self.sent[value];
             outputs.entry((transaction.group, log)).or_default().insert(output.input, offset);
@@ -160,7 +168,7 @@ impl<'a> Checker<'a> {
         for progress in &self.evidence.progress {
             let processed = Input { offset: 0, ..progress.processed }..=progress.processed;
             for (log, end) in &progress.ends {
-                let of_log = outputs.get(&(progress.group, log.as_str()));
+                let of_log = outputs.get(&(Some(progress.group), log.as_str()));
                 let latest = of_log.and_then(|all| all.range(processed.clone()).next_back());
                 if let Some((input, offset)) = latest.filter(|(_, offset)| *offset >= end) {
                     let what = format!(
@@ -184,7 +192,9 @@ impl<'a> Checker<'a> {
         for (group, offsets) in &self.evidence.committed {
             for (partition, end) in (0..).zip(offsets) {
                 let mut inputs = (0..*end).map(|offset| Input { partition, offset });
-                if let Some(input) = inputs.find(|input| !processed.contains(&(*group, *input))) {
+                if let Some(input) =
+                    inputs.find(|input| !processed.contains(&(Some(*group), *input)))
+                {
                     let what =
                         format!("the {} group has passed {input} without an output", group.name());
                     return broken("txn-input-skipped", what);

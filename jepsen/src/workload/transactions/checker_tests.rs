@@ -15,7 +15,7 @@ fn transaction(name: &str, offset: u64, outcome: Outcome) -> Transaction {
         answered: Some(0),
     };
     let outputs = vec![output("left"), output("right")];
-    Transaction { name: name.to_owned(), group: Protocol::Classic, outputs, outcome }
+    Transaction { name: name.to_owned(), group: Some(Protocol::Classic), outputs, outcome }
 }
 
 fn values(text: &str) -> Vec<String> {
@@ -33,7 +33,10 @@ fn history(left: &str, right: &str) -> Evidence {
             transaction("e", 1, Outcome::Unknown),
             transaction("f", 1, Outcome::Unknown),
             transaction("g", 2, Outcome::Committed),
-            Transaction { group: Protocol::Consumer, ..transaction("x", 0, Outcome::Unknown) },
+            Transaction {
+                group: Some(Protocol::Consumer),
+                ..transaction("x", 0, Outcome::Unknown)
+            },
         ],
         stored: [("left".to_owned(), values(left)), ("right".to_owned(), values(right))].into(),
         committed: [(Protocol::Classic, vec![3])].into(),
@@ -118,4 +121,11 @@ fn outputs_are_readable_before_their_input_counts_as_processed() {
 fn no_cursor_of_a_transaction_stays() {
     let evidence = Evidence { cursors_left: values("_progress.txn.1.1"), ..good() };
     assert_eq!(verdict(&evidence), "txn-cursor-left");
+}
+
+#[test]
+fn a_writer_gets_no_sequence_error() {
+    assert_eq!(Checker::new(&good()).check_sequences(), Ok(()));
+    let evidence = Evidence { sequence_errors: values("refused"), ..good() };
+    assert_eq!(Checker::new(&evidence).check_sequences().unwrap_err().name, "txn-sequence-error");
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::workload::kafka::Protocol;
 
-/// A record of the input topic.
+/// A record of the input topic. A writer reads none, and counts its records in a partition of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, serde::Deserialize)]
 pub(super) struct Input {
     pub partition: u32,
@@ -49,8 +49,8 @@ pub(super) enum Outcome {
 pub(super) struct Transaction {
     /// Its transactional id, and its number in the run.
     pub name: String,
-    /// Each protocol has one group.
-    pub group: Protocol,
+    /// Each protocol has one group. A writer has none.
+    pub group: Option<Protocol>,
     pub outputs: Vec<Output>,
     pub outcome: Outcome,
 }
@@ -79,4 +79,6 @@ pub(super) struct Evidence {
     pub committed: BTreeMap<Protocol, Vec<u64>>,
     /// The cursors of transactions that still exist at the end, with their logs.
     pub cursors_left: Vec<String>,
+    /// The sequence errors that writers have got.
+    pub sequence_errors: Vec<String>,
 }

@@ -1,8 +1,9 @@
-//! Two Kafka groups, one for each group protocol, copy a topic to two others in transactions. Their workers abort,
+//! Kafka groups, one for each group protocol, copy a topic to two others in transactions. Their workers abort,
 //! crash and get fenced, while readers follow the output with the Rust SDK and through the gateways.
 //!
 //! - `scene`: the topics, their feeder and their readers.
 //! - `worker`: a worker, and the ways in which it ends.
+//! - `writer`: a producer without a group, which has several batches in flight.
 //! - `evidence`: what they have sent and seen.
 //! - `checker`: the rules.
 
@@ -12,19 +13,24 @@ mod checker_tests;
 mod evidence;
 mod scene;
 mod worker;
+mod writer;
 
 use std::sync::{Arc, atomic::Ordering};
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_client::topic::{Settings, Topic, TopicError, log_name};
 use quorate_jepsen_core::history::Event;
-use tokio::task::JoinSet;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use self::{
     checker::Checker,
     evidence::{Evidence, Outcome},
-    scene::{INPUT, OUTPUTS, PARTITIONS, Scene, output_logs},
+    scene::{INPUT, OUTPUTS, PARTITIONS, PAUSE, Scene, output_logs},
     worker::Worker,
+    writer::{Sequences, Writer},
 };
 use super::kafka::Protocol;
 use crate::{
@@ -32,11 +38,32 @@ use crate::{
     record::Recorder,
     sdk::Runner,
     wait::{TIMEOUT, until_slowly},
-    world::World,
+    world::{World, kafka::Library},
 };
 
-/// For each group.
-const WORKERS: usize = 2;
+/// The clients that a library runs.
+struct Cast {
+    groups: &'static [Protocol],
+    workers_per_group: usize,
+    writers: &'static [Sequences],
+}
+
+impl Cast {
+    fn of(library: Library) -> Self {
+        let usual = Self { groups: &Protocol::ALL, workers_per_group: 2, writers: &[] };
+        match library {
+            Library::FranzGo => usual,
+            Library::Librdkafka => Self {
+                writers: &[Sequences::Restart, Sequences::Restart, Sequences::Continue],
+                ..usual
+            },
+            // It sends offsets without the group's generation, so a group can't fence a second worker.
+            Library::Kafkajs => {
+                Self { groups: &[Protocol::Classic], workers_per_group: 1, ..usual }
+            }
+        }
+    }
+}
 
 /// The names of the cursors with which gateways publish transactions begin with this.
 const CURSOR_PREFIX: &str = "_progress.txn.";
@@ -47,16 +74,21 @@ pub(super) struct TransactionsLoad {
     scene: Arc<Scene>,
     recorder: Recorder,
     feeder: JoinSet<Result<()>>,
+    writers: JoinSet<Result<()>>,
     /// The workers and the readers, which end only if they fail.
     clients: JoinSet<Result<()>>,
 }
 
 impl TransactionsLoad {
     /// Creates the topics, and starts the clients.
-    pub(super) async fn start(world: &World) -> Result<Self> {
+    pub(super) async fn start(world: &World, library: Library) -> Result<Self> {
+        let cast = Cast::of(library);
         let scene = Arc::new(Scene {
             client: world.site(0).client()?,
-            runner: Runner::of_application()?.at(world, 0),
+            reader: Runner::of_application()?.at(world, 0),
+            transactional: Runner::of_transactions(library)?.at(world, 0),
+            library,
+            groups: cast.groups,
             dir: world.dir.clone(),
             evidence: Default::default(),
             last_error: Default::default(),
@@ -67,16 +99,22 @@ impl TransactionsLoad {
             scene: scene.clone(),
             recorder,
             feeder: JoinSet::new(),
+            writers: JoinSet::new(),
             clients: JoinSet::new(),
         };
         load.insist("creating the topics", async || load.create().await).await?;
         let seed = world.seed.fork("transactions");
         load.feeder.spawn(scene.clone().feed(seed.fork("feeder")));
-        for group in Protocol::ALL {
-            for number in 0..WORKERS {
+        for &group in cast.groups {
+            for number in 0..cast.workers_per_group {
                 let seed = seed.fork(&format!("{} {number}", group.name()));
                 load.spawn(Worker::new(scene.clone(), group, number, seed).work());
             }
+        }
+        for (number, &sequences) in (0..).zip(cast.writers) {
+            let seed = seed.fork(&format!("writer {number}"));
+            let writer = Writer::new(scene.clone(), number, sequences, seed);
+            load.writers.spawn(load.recorder.clone().noting_failure(writer.write()));
         }
         load.spawn(scene.clone().read_natively());
         load.spawn(scene.clone().read_with_kafka());
@@ -107,7 +145,7 @@ impl TransactionsLoad {
         })
     }
 
-    fn count(&self, group: Protocol, outcome: Outcome) -> usize {
+    fn count(&self, group: Option<Protocol>, outcome: Outcome) -> usize {
         let evidence = self.scene.evidence.lock();
         evidence
             .transactions
@@ -118,10 +156,12 @@ impl TransactionsLoad {
 
     /// Waits until each group has committed another transaction.
     pub(super) async fn until_served(&self) -> Result<()> {
-        let before = Protocol::ALL.map(|group| (group, self.count(group, Outcome::Committed)));
+        let commits = |group| self.count(Some(group), Outcome::Committed);
+        let before: Vec<_> =
+            self.scene.groups.iter().map(|&group| (group, commits(group))).collect();
         let has_progressed = async || {
-            for (group, before) in before {
-                let has_committed = self.count(group, Outcome::Committed) > before;
+            for &(group, before) in &before {
+                let has_committed = commits(group) > before;
                 ensure!(has_committed, "the {} group commits nothing", group.name());
             }
             Ok(())
@@ -131,9 +171,11 @@ impl TransactionsLoad {
 
     /// Ends the input, lets the workers do what is left, and checks everything.
     pub(super) async fn stop(mut self) -> Result<()> {
+        self.wait_for_coverage().await;
         self.scene.is_ending.store(true, Ordering::Relaxed);
         self.feeder.join_next().await.expect("it was spawned").context("the feeder panicked")??;
-        let drained = self.drain().await;
+        let has_writers = !self.writers.is_empty();
+        let drained = self.drain().await.and(self.join_writers().await);
         let failed = self.clients.try_join_next();
         self.clients.shutdown().await;
         let mut evidence = self.scene.evidence.lock().clone();
@@ -145,15 +187,49 @@ impl TransactionsLoad {
         self.recorder.add(Event::Application { at: self.recorder.moment(), site: 0, seen });
 
         let checker = Checker::new(&evidence);
+        if let Err(finding) = checker.check_sequences() {
+            self.recorder.found(&finding);
+        }
         checker.check_always()?;
         failed.transpose().context("a client panicked")?.transpose()?;
         drained?;
         checker.check_settled()?;
         self.report_coverage(&evidence);
+        if has_writers {
+            self.report_writers();
+        }
         Ok(())
     }
 
-    /// Waits until both groups have committed all input. A busy machine may take long, so only a lag
+    fn is_covered(&self, group: Protocol) -> bool {
+        let required = [Outcome::Committed, Outcome::Aborted, Outcome::Abandoned, Outcome::Fenced];
+        required.into_iter().all(|outcome| self.count(Some(group), outcome) > 0)
+    }
+
+    /// Gives the workers of a short run, or on a busy machine, more time to reach every outcome.
+    async fn wait_for_coverage(&self) {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline
+            && !self.scene.groups.iter().all(|group| self.is_covered(*group))
+        {
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Waits until each writer has ended its last transaction.
+    async fn join_writers(&mut self) -> Result<()> {
+        let mut writers = std::mem::take(&mut self.writers);
+        let mut results = Vec::new();
+        let have_ended = async || {
+            results.extend(std::iter::from_fn(|| writers.try_join_next()));
+            ensure!(writers.is_empty(), "a writer can't end its transaction");
+            Ok(())
+        };
+        self.insist("the writers", have_ended).await?;
+        results.into_iter().try_for_each(|result| result.context("a writer panicked")?)
+    }
+
+    /// Waits until all groups have committed all input. A busy machine may take long, so only a lag
     /// that stops shrinking is a stall.
     async fn drain(&self) -> Result<()> {
         let mut before = u64::MAX;
@@ -169,12 +245,12 @@ impl TransactionsLoad {
         Ok(())
     }
 
-    /// The inputs that are not committed, added up over both groups.
+    /// The inputs that are not committed, added up over all groups.
     async fn lag(&self) -> Result<u64> {
         let mut lag = 0;
         for partition in 0..PARTITIONS {
             let end = self.scene.end_of(&log_name(INPUT, partition)).await?;
-            for group in Protocol::ALL {
+            for &group in self.scene.groups {
                 lag += end.saturating_sub(self.scene.committed(group, partition).await?);
             }
         }
@@ -183,7 +259,7 @@ impl TransactionsLoad {
 
     /// Gives the gateways time to delete the cursors of transactions, and returns those that stay.
     async fn wait_for_cursors(&self) -> Result<Vec<String>> {
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let settled = async || {
             let mut left = Vec::new();
             for log in output_logs() {
@@ -199,7 +275,7 @@ impl TransactionsLoad {
 
     /// Adds the final state. The offsets are read first, so the logs must have all outputs below them.
     async fn complete(&self, evidence: &mut Evidence) -> Result<()> {
-        for group in Protocol::ALL {
+        for &group in self.scene.groups {
             let mut offsets = Vec::new();
             for partition in 0..PARTITIONS {
                 offsets.push(self.scene.committed(group, partition).await?);
@@ -213,9 +289,21 @@ impl TransactionsLoad {
         Ok(())
     }
 
+    fn report_writers(&self) {
+        let committed = self.count(None, Outcome::Committed);
+        let unknown = self.count(None, Outcome::Unknown);
+        let summary = format!(
+            "the transactions of the writers: {committed} committed, {unknown} without an answer"
+        );
+        match committed {
+            0 => self.recorder.not_covered(summary),
+            _ => self.recorder.summarize(summary),
+        }
+    }
+
     fn report_coverage(&self, evidence: &Evidence) {
-        for group in Protocol::ALL {
-            let count = |outcome| self.count(group, outcome);
+        for &group in self.scene.groups {
+            let count = |outcome| self.count(Some(group), outcome);
             let committed = count(Outcome::Committed);
             let aborted = count(Outcome::Aborted);
             let abandoned = count(Outcome::Abandoned);
@@ -226,9 +314,9 @@ impl TransactionsLoad {
                 group.name(),
                 count(Outcome::Unknown),
             );
-            match [committed, aborted, abandoned, fenced].contains(&0) {
-                true => self.recorder.not_covered(summary),
-                false => self.recorder.summarize(summary),
+            match self.is_covered(group) {
+                true => self.recorder.summarize(summary),
+                false => self.recorder.not_covered(summary),
             }
         }
         let has_read =

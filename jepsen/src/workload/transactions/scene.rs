@@ -24,6 +24,7 @@ use crate::{
     finding::Unhealthy,
     sdk::{self, Runner},
     workload::kafka::Protocol,
+    world::kafka::Library,
 };
 
 pub(super) const INPUT: &str = "txn.input";
@@ -34,7 +35,7 @@ pub(super) const OUTPUTS: [&str; 2] = ["txn.left", "txn.right"];
 /// Of each topic.
 pub(super) const PARTITIONS: u32 = 4;
 
-const PAUSE: Duration = Duration::from_millis(250);
+pub(super) const PAUSE: Duration = Duration::from_millis(250);
 
 const NATIVE_READER: &str = "the Rust SDK";
 const KAFKA_READER: &str = "a Kafka reader";
@@ -43,7 +44,12 @@ const KAFKA_READER: &str = "a Kafka reader";
 #[derive(Debug)]
 pub(super) struct Scene {
     pub client: Client,
-    pub runner: Runner,
+    pub reader: Runner,
+    /// For workers and writers.
+    pub transactional: Runner,
+    pub library: Library,
+    /// The group protocols that the library has.
+    pub groups: &'static [Protocol],
     /// The run's folder.
     pub dir: PathBuf,
     pub evidence: Mutex<Evidence>,
@@ -78,6 +84,13 @@ pub(super) fn logs_of(input: Input) -> [String; 2] {
 impl Scene {
     pub fn is_ending(&self) -> bool {
         self.is_ending.load(Ordering::Relaxed)
+    }
+
+    /// Starts a process of the library. librdkafka and `KafkaJS` can hang after a broker's restart despite their own
+    /// timeouts, so their commands end after `limit`.
+    pub fn transactional_client(&self, limit: Duration) -> Result<sdk::Client> {
+        let client = self.transactional.client(&[], &self.dir)?;
+        Ok(if self.library == Library::FranzGo { client } else { client.giving_up_after(limit) })
     }
 
     /// Pauses after an attempt. Only a Kafka client that has exited or hangs is a failure.
@@ -130,7 +143,7 @@ impl Scene {
 
     /// The same through the gateways, with the isolation level `read_uncommitted`.
     pub async fn read_with_kafka(self: Arc<Self>) -> Result<()> {
-        let mut kafka = self.runner.client(&[], &self.dir)?;
+        let mut kafka = self.reader.client(&[], &self.dir)?;
         loop {
             for log in output_logs() {
                 let fetched = self.fetch(&mut kafka, log).await;
@@ -164,7 +177,7 @@ impl Scene {
     /// Keeps comparing the groups' offsets with the output logs.
     pub async fn watch_offsets(self: Arc<Self>, mut seed: Seed) -> Result<()> {
         loop {
-            let group = *seed.pick(&Protocol::ALL);
+            let group = *seed.pick(self.groups);
             let partition = seed.below(PARTITIONS.into()) as u32;
             let watched = async {
                 match self.committed(group, partition).await?.checked_sub(1) {

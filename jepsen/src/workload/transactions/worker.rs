@@ -17,6 +17,11 @@ use crate::{finding::Unhealthy, sdk, workload::kafka::Protocol};
 /// It is shorter than a gateway's longest pause.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(6);
 
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A member that can't leave in this time is removed when its session expires.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// One in so many transactions is aborted on purpose.
 const ABORT_ONE_IN: u64 = 5;
 
@@ -85,7 +90,7 @@ impl Worker {
     }
 
     async fn live(&mut self) -> Result<()> {
-        let mut kafka = self.scene.runner.client(&[], &self.scene.dir)?;
+        let mut kafka = self.scene.transactional_client(COMMAND_TIMEOUT)?;
         match self.serve(&mut kafka).await {
             Err(why) if !why.is::<Unhealthy>() => leave(kafka).await.and(Err(why)),
             Err(why) => Err(why),
@@ -156,7 +161,7 @@ impl Worker {
                 outputs.push(Output { value, input, log, answered: None });
             }
         }
-        let (group, outcome) = (self.group, Outcome::Abandoned);
+        let (group, outcome) = (Some(self.group), Outcome::Abandoned);
         evidence.transactions.push(Transaction { name, group, outputs: outputs.clone(), outcome });
         (index, outputs)
     }
@@ -195,7 +200,7 @@ impl Worker {
                 leave(kafka).await.and(committed)
             }
             Fate::Fenced => {
-                let mut successor = self.scene.runner.client(&[], &self.scene.dir)?;
+                let mut successor = self.scene.transactional_client(COMMAND_TIMEOUT)?;
                 let fenced = async {
                     self.open(&mut successor).await?;
                     self.note(last, Outcome::Fenced);
@@ -211,5 +216,5 @@ impl Worker {
 
 /// Leaves the group, so that it needn't wait for the session to expire.
 async fn leave(mut kafka: sdk::Client) -> Result<()> {
-    kafka.result(&json!({"do": "leave"})).await
+    timeout(LEAVE_TIMEOUT, kafka.result(&json!({"do": "leave"}))).await.unwrap_or(Ok(()))
 }

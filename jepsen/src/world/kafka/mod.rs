@@ -3,6 +3,7 @@
 mod client;
 mod connection;
 mod credentials;
+mod library;
 pub mod produce;
 mod wire;
 
@@ -18,6 +19,7 @@ pub use self::{
     client::{RUNNER_SCRIPT, client_program},
     connection::{Connection, accepted},
     credentials::client_token,
+    library::Library,
     wire::KafkaUser,
 };
 use super::{
