@@ -46,9 +46,14 @@ fn early(seed: &mut Seed) -> Point {
     Point::Writes(6 + seed.below(4))
 }
 
+fn draw_point(task: Task, seed: &mut Seed) -> Point {
+    // The first change of a split is also its last, so the command would have exited.
+    if task == Task::Split || seed.one_in(4) { early(seed) } else { Point::FirstChange }
+}
+
 pub fn draw_killed(turn: usize, seed: &mut Seed) -> Fault {
     let command = [Task::Remove, Task::Split, Task::Remove, Task::Lead][turn % 4];
-    let point = if seed.one_in(4) { early(seed) } else { Point::FirstChange };
+    let point = draw_point(command, seed);
     Fault::KilledCommand { command, point }
 }
 
@@ -61,7 +66,7 @@ pub fn draw_overlap(turn: usize, seed: &mut Seed) -> Fault {
             let first = *seed.pick(&[Task::Remove, Task::Split, Task::Lead]);
             let mut others = vec![Task::Remove, Task::Split, Task::Drain];
             others.retain(|other| *other != first);
-            let point = if seed.one_in(2) { early(seed) } else { Point::FirstChange };
+            let point = draw_point(first, seed);
             (first, point, *seed.pick(&others))
         }
     };
