@@ -31,6 +31,20 @@ pub async fn advance(process: Process, more_writes: u64) -> Result<Process> {
     task.await?
 }
 
+/// Waits for a command to exit, and returns the number of its writes.
+pub async fn count_writes(process: Process) -> Result<u64> {
+    let task = tokio::task::spawn_blocking(move || {
+        let mut count = 0;
+        // The counter disappears with the process.
+        while let Some(now) = process.id().ok().and_then(|pid| writes(pid).ok()) {
+            count = now;
+            std::thread::sleep(POLL);
+        }
+        count
+    });
+    Ok(task.await?)
+}
+
 fn pause_after(process: &Process, more_writes: u64) -> Result<()> {
     let wanted = writes(process.id()?)? + more_writes;
     process.resume()?;

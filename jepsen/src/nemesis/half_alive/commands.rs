@@ -35,20 +35,20 @@ const AFTER_RESTART: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Point {
-    /// After this many writes for each node. A command begins by asking all nodes for their status.
-    Writes(u64),
+    /// After this percentage of the writes that `member list` makes. Each command begins with similar
+    /// requests, whose number depends on the nodes, the groups and TLS.
+    Reading(u64),
     /// As soon as the groups, their members, their leaders or their placement have changed.
     FirstChange,
 }
 
-/// A point at which a command has usually read the cluster's state, but changed nothing.
-fn early(seed: &mut Seed) -> Point {
-    Point::Writes(6 + seed.below(4))
-}
-
 fn draw_point(task: Task, seed: &mut Seed) -> Point {
     // The first change of a split is also its last, so the command would have exited.
-    if task == Task::Split || seed.one_in(4) { early(seed) } else { Point::FirstChange }
+    if task == Task::Split || seed.one_in(4) {
+        Point::Reading(60 + seed.below(30))
+    } else {
+        Point::FirstChange
+    }
 }
 
 pub fn draw_killed(turn: usize, seed: &mut Seed) -> Fault {
@@ -60,7 +60,8 @@ pub fn draw_killed(turn: usize, seed: &mut Seed) -> Fault {
 /// Most overlaps interrupt a removal, which has the most steps.
 pub fn draw_overlap(turn: usize, seed: &mut Seed) -> Fault {
     let (first, point, second) = match turn % 4 {
-        0 | 2 => (Task::Remove, early(seed), Task::Split),
+        // By then, a removal has listed the groups, but changed none.
+        0 | 2 => (Task::Remove, Point::Reading(100), Task::Split),
         1 => (Task::Remove, Point::FirstChange, Task::Lead),
         _ => {
             let first = *seed.pick(&[Task::Remove, Task::Split, Task::Lead]);
@@ -137,14 +138,20 @@ async fn prepare(strike: &mut Strike<'_>, mut task: Task) -> Result<(Job, Node)>
 /// Begins the fault with a command. Returns the command when it is paused or has exited.
 async fn run_until(strike: &mut Strike<'_>, job: &Job, point: Point) -> Result<Process> {
     let site = strike.site.clone();
-    let nodes = site.nodes().len() as u64;
+    let writes = match point {
+        Point::Reading(percent) => {
+            let listing = background::start(&site, "member list", "commands.log")?;
+            Some(background::count_writes(listing).await? * percent / 100)
+        }
+        Point::FirstChange => None,
+    };
     let before = site.view().await;
     strike.begin();
     // With the default timeout, the pause alone would make it fail.
     let line = format!("{} --timeout 30s", job.line);
     let mut process = background::start(&site, &line, "first-command.log")?;
-    if let Point::Writes(each) = point {
-        return background::advance(process, each * nodes).await;
+    if let Some(writes) = writes {
+        return background::advance(process, writes).await;
     }
     loop {
         process = background::advance(process, 1).await?;

@@ -21,6 +21,9 @@ use crate::{
     },
 };
 
+/// Long enough for leases to expire, so that leaders have to regain them over the longer route.
+const REROUTING: Duration = Duration::from_millis(1_500);
+
 /// How a port is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -49,7 +52,7 @@ pub fn draw_peer_port(target: Target, seed: &mut Seed) -> Fault {
 /// Raft needs a round trip below the election timeout. That is at least 225 ms in a plain cluster, and
 /// 500 ms in the others, whose heartbeats are up to 250 ms apart.
 pub fn draw_round_trip(topology: &Topology, seed: &mut Seed) -> Fault {
-    let choices: &[u64] = if topology.is_plain() { &[130, 200] } else { &[200, 280, 300, 320] };
+    let choices: &[u64] = if topology.is_plain() { &[100, 130] } else { &[200, 280, 300, 320] };
     Fault::RoundTrip { round_trip_ms: *seed.pick(choices) }
 }
 
@@ -111,12 +114,19 @@ pub async fn separate_followers(
     cut(strike, &around(&[one], &[other]), gate).await
 }
 
-/// No node counts as impaired: the cluster may only become slower.
+/// A route fails, and a longer one takes over. From then on no node counts as impaired: the cluster
+/// may only become slower.
 pub async fn raise_round_trip(strike: &mut Strike<'_>, round_trip_ms: u64) -> Result<Effect> {
     let nodes = strike.site.nodes();
     let links = between(&nodes, &nodes);
-    strike.trace.hit = nodes;
-    strike.trace.hit_leader = true;
+    let machines = strike.aim(Target::All).await?;
+    strike
+        .world
+        .rack
+        .network()?
+        .set(&links, &Condition { calls: Gate::Hold, ..Condition::default() })?;
+    tokio::time::sleep(REROUTING).await;
+    machines.iter().for_each(|machine| machine.set_impaired(false));
     let delay = Duration::from_millis(round_trip_ms) / 2;
     let condition = Condition { delay, ..Condition::default() };
     let count = apply(strike, &links, &condition, |link| link.delayed).await?;
