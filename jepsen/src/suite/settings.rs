@@ -54,6 +54,10 @@ pub(super) fn topology(plan: &Plan) -> Topology {
         // By default, the number of cores would decide whether tenants share a thread.
         topology.set.insert(0, "threads=1".to_owned());
     }
+    if plan.schedule.kinds().contains(&Kind::ColdRows) {
+        // Groups share a thread, as they do wherever there are more groups than cores.
+        topology.set.push("raft.threads=1".to_owned());
+    }
     if plan.schedule.kinds().contains(&Kind::RottenByte) {
         // Otherwise a read would not reach the damaged file.
         topology.set.insert(0, "reads.cache_mb=0".to_owned());
