@@ -17,6 +17,10 @@ use crate::{
 /// The rows that one request deletes.
 const DELETIONS: usize = 3_000;
 
+/// A replay saturates the disk. With this latency, the past's few megabytes also take long enough
+/// for the bystander to judge.
+const REPLAY_LATENCY: Duration = Duration::from_millis(6);
+
 /// Between two rounds of a neighbour, so that it loads the disks rather than the processors.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -31,7 +35,7 @@ pub(super) async fn replay(strike: &mut Strike<'_>) -> Result<Effect> {
         try_join_all(reads).await?;
         Ok(())
     };
-    repeat(strike, &logs[0], round).await
+    repeat(strike, &logs[0], REPLAY_LATENCY, round).await
 }
 
 /// Deletes scattered rows, scans the tables, and puts the rows back for the next round.
@@ -41,19 +45,20 @@ pub(super) async fn delete_rows(strike: &mut Strike<'_>) -> Result<Effect> {
     let round = async |client: &Client| {
         seed.shuffle(&mut keys);
         let chosen = &keys[..DELETIONS];
-        tables::delete(&client.table(tables::COLD), chosen).await?;
+        tables::delete(client, tables::COLD, chosen).await?;
         for table in [tables::CHURNED, tables::COLD] {
             client.table(table).scan().keys_only().open().await?.collect().await?;
         }
         tables::put_cold(client, chosen).await
     };
-    repeat(strike, tables::COLD, round).await
+    repeat(strike, tables::COLD, past::READ_LATENCY, round).await
 }
 
 /// Repeats a neighbour's work on the group of `log` while the fault lasts.
 async fn repeat(
     strike: &mut Strike<'_>,
     log: &str,
+    read_latency: Duration,
     mut round: impl AsyncFnMut(&Client) -> Result<()>,
 ) -> Result<Effect> {
     // No other site has a past.
@@ -62,7 +67,7 @@ async fn repeat(
     strike.group = site.view().await.layout().group_of(log);
     let recorder = strike.world.recorder.clone();
     let client = site.client()?.with_timeout(TIMEOUT);
-    site.set_read_latency(past::READ_LATENCY)?;
+    site.set_read_latency(read_latency)?;
     site.evict_states().await?;
     let reads_before = site.slow_reads()?;
     strike.begin();

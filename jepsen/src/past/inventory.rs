@@ -144,15 +144,14 @@ impl Inventory {
     pub(super) async fn check(&self, world: &World) -> Result<()> {
         let first = world.site(0).client()?;
         let source = world.site(world.source()).client()?;
-        let mut intact = 0;
-        for (part, expected) in &self.0 {
+        let checks = self.0.iter().map(async |(part, expected)| {
             let (log, _) = part.subject();
             let client = if mirror::covers(log) { &source } else { &first };
-            match part.compare(*expected, part.tally(client).await?) {
-                Some(finding) => world.recorder.found(&finding),
-                None => intact += 1,
-            }
-        }
+            anyhow::Ok(part.compare(*expected, part.tally(client).await?))
+        });
+        let findings: Vec<_> = try_join_all(checks).await?.into_iter().flatten().collect();
+        findings.iter().for_each(|finding| world.recorder.found(finding));
+        let intact = self.0.len() - findings.len();
         world.recorder.summarize(format!("past: {intact} of {} parts are intact", self.0.len()));
         Ok(())
     }

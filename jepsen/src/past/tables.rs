@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use quorate_client::{
-    Client, Retention, RetentionPolicy,
+    BatchBuilder, Client,
     table::{Table, TableOptions},
 };
 use quorate_jepsen_core::seed::Seed;
@@ -54,6 +54,8 @@ async fn write_cold(client: &Client) -> Result<Part> {
     create(client, COLD).await?;
     put_cold(client, &disposable_keys()).await?;
     put_cold(client, &keys("kept/", KEPT_ROWS)).await?;
+    // Otherwise the rows would be stored twice.
+    client.trim_log(COLD, DISPOSABLE_ROWS as u64, None).await?;
     Ok(Part::Rows(COLD.to_owned()))
 }
 
@@ -65,7 +67,7 @@ async fn write_churned(client: &Client) -> Result<Part> {
     let deleted = keys("deleted/", DELETED_ROWS);
     put(&table, &deleted, SMALL_BYTES, None).await?;
     for keys in deleted.chunks(ROWS_PER_WRITE) {
-        delete(&table, keys).await?;
+        delete(client, CHURNED, keys).await?;
     }
     let have_expired = async || {
         let rows = table.scan().keys_only().open().await?.collect().await?.len();
@@ -83,11 +85,8 @@ pub(super) async fn write_expiring(client: &Client, name: &str) -> Result<Part> 
     Ok(Part::Rows(name.to_owned()))
 }
 
-/// The table's log keeps only the last write, so that the rows are not stored twice.
 async fn create(client: &Client, name: &str) -> Result<Table> {
-    let limits = Retention { max_records: Some(ROWS_PER_WRITE as u64), ..Retention::default() };
-    let retention = Some(RetentionPolicy { limits, trim_acknowledged: false });
-    let options = TableOptions { if_absent: true, retention, ..TableOptions::default() };
+    let options = TableOptions { if_absent: true, ..TableOptions::default() };
     client.create_table(name, &options).await?;
     Ok(client.table(name))
 }
@@ -112,8 +111,11 @@ async fn put(table: &Table, keys: &[String], bytes: usize, ttl: Option<Duration>
     Ok(())
 }
 
-/// Deletes rows with one request.
-pub async fn delete(table: &Table, keys: &[String]) -> Result<()> {
-    keys.iter().fold(table.write(), |write, key| write.delete(key.clone())).commit().await?;
+/// Deletes rows with one ordinary append, as `quorate append` does. Unlike a write of [`Table`], it
+/// doesn't tell the node that rows have to be read.
+pub async fn delete(client: &Client, table: &str, keys: &[String]) -> Result<()> {
+    let mut batch = BatchBuilder::new();
+    keys.iter().try_for_each(|key| batch.push_deletion(key.clone()))?;
+    client.append(table, batch.build()?).await?;
     Ok(())
 }
