@@ -72,7 +72,10 @@ impl Cluster {
     /// Whether no fault and no operation affects a majority of a group's voters.
     #[must_use]
     pub fn has_healthy_majority(&self, view: &View, group: u32) -> bool {
-        let Some(newest) = view.newest(group) else { return false };
+        let Some(newest) = view.newest(group) else {
+            // The voters are unknown, but silence doesn't excuse nodes that have no fault.
+            return self.nodes().into_iter().all(|node| self.machine(node).owes_service(group));
+        };
         let voters = view.voters(group).into_iter();
         let healthy = voters.filter(|node| self.machine(*node).owes_service(group)).count();
         // During a change, the old and the new voters each need a majority.
