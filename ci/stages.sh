@@ -205,6 +205,7 @@ fault_suite() {
 # The plan reports its own skips, so no exit code is excused.
 stage_faults() {
   with_programs jepsen/run.sh ci
+  with_programs jepsen/run.sh ci --in-service
 }
 
 # Its time is simulated, so it can yield to every other test.

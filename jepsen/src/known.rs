@@ -17,7 +17,8 @@ pub struct Known {
 }
 
 /// The list.
-pub const ALL: &[Known] = &[];
+pub const ALL: &[Known] =
+    &[Known { name: "queue-stalled", what: "a queue stops at about a thousand waiting retries" }];
 
 /// A known cause, with the faults that provoke it and the names of its findings.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +28,63 @@ pub struct UnderFaults {
     pub findings: &'static [&'static str],
 }
 
-pub const UNDER_FAULTS: &[UnderFaults] = &[];
+/// A group doesn't serve, and nothing reports that.
+const SILENT_OUTAGE: &[&str] = &["no-progress", "no-alarm", "status-silent"];
+
+const STALL: &[&str] = &["bystander-stalled", "no-progress"];
+
+pub const UNDER_FAULTS: &[UnderFaults] = &[
+    UnderFaults {
+        what: "a leader that serves nobody keeps leading",
+        faults: &[Kind::WrongMtu, Kind::ClientPort, Kind::ExpiringCertificate],
+        findings: SILENT_OUTAGE,
+    },
+    UnderFaults {
+        what: "answers to heartbeats don't count if they are late",
+        faults: &[Kind::RoundTrip],
+        findings: SILENT_OUTAGE,
+    },
+    UnderFaults {
+        what: "logging blocks a node",
+        faults: &[Kind::BlockedStderr],
+        findings: &["no-progress"],
+    },
+    UnderFaults {
+        what: "a node starts with all of its groups or with none",
+        faults: &[Kind::DamagedGroups],
+        findings: &["no-progress", "no-alarm", "unrepaired"],
+    },
+    UnderFaults {
+        what: "only the running command knows of a removal",
+        faults: &[Kind::OverlappingCommands],
+        findings: &["removal-incomplete"],
+    },
+    UnderFaults {
+        what: "a node that can't reach a leader reports that there is none",
+        faults: &[Kind::FollowersApart, Kind::KilledCommand],
+        findings: &["false-alarm"],
+    },
+    UnderFaults {
+        what: "reads of the disk hold up other tenants",
+        faults: &[Kind::ColdReplay, Kind::ColdRows],
+        findings: STALL,
+    },
+    UnderFaults {
+        what: "one tenant can take a gateway's whole budget",
+        faults: &[Kind::RateQuota, Kind::LargeRequests],
+        findings: STALL,
+    },
+    UnderFaults {
+        what: "the answers of stalled tails have no common budget",
+        faults: &[Kind::StalledReaders],
+        findings: &["memory"],
+    },
+    UnderFaults {
+        what: "staged records count in no quota",
+        faults: &[Kind::OpenTransactions],
+        findings: &["quota-ignored"],
+    },
+];
 
 /// The line to print, if this finding is known under this fault.
 #[must_use]

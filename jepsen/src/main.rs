@@ -62,6 +62,9 @@ enum Command {
         /// Do six short runs on one group without TLS instead.
         #[arg(long)]
         basic: bool,
+        /// Run the plan with a past, neighbours and half-alive faults instead.
+        #[arg(long, conflicts_with = "basic")]
+        in_service: bool,
         #[command(flatten)]
         runs: Ci,
         /// The combined plan, once it was fitted to this machine.
@@ -229,9 +232,10 @@ fn prepare(command: &mut Command) -> Result<()> {
             backend::settle(options, &needs)
         }
         Command::Ci { basic: true, runs, .. } => runs.settle(&[Need::SlowLinks].into()),
-        Command::Ci { runs, plan, .. } => {
+        Command::Ci { runs, plan, in_service, .. } => {
+            let fitted = if *in_service { presets::ci::in_service } else { presets::ci::plan };
             let seed = runs.seed.map_or_else(chosen_seed, Ok)?;
-            runs.settle(&plan.insert(presets::ci::plan(&runs.store, seed)?).needs())
+            runs.settle(&plan.insert(fitted(&runs.store, seed)?).needs())
         }
         Command::Scenarios { names, runs } => {
             if names.is_empty() {

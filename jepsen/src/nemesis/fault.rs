@@ -371,6 +371,12 @@ impl Kind {
         )
     }
 
+    /// Whether its purpose is to show that the bystander is still served.
+    #[must_use]
+    pub fn tests_service(self) -> bool {
+        self.is_half_alive() || self.is_neighbour()
+    }
+
     /// The kinds that are possible in a topology.
     #[must_use]
     pub fn possible_in(topology: &Topology) -> Vec<Self> {

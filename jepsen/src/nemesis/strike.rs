@@ -36,7 +36,7 @@ const LONGEST: Duration = Duration::from_secs(40);
 
 /// A fault of this length stays on until the bystander is served, or has waited too long. Shorter ones
 /// are meant to end in the middle of the nodes' reaction.
-const JUDGED: Duration = Duration::from_secs(6);
+pub const JUDGED: Duration = Duration::from_secs(6);
 
 /// How far a fault has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -40,9 +40,9 @@ pub struct Long {
     /// Run every workload with every fault, instead of the given faults.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
-    /// The part of the profile to do, such as 1/8. Each of eight parts takes at most an hour. With the same
+    /// The part of the profile to do, such as 1/12. Each of twelve parts takes at most an hour. With the same
     /// seed, it continues where it was interrupted.
-    #[arg(long, default_value = "1/8", requires = "profile")]
+    #[arg(long, default_value = "1/12", requires = "profile")]
     part: Part,
     /// Leave out these faults, separated by commas.
     #[arg(long, value_delimiter = ',', requires = "profile")]
@@ -296,7 +296,7 @@ mod tests {
     #[test]
     fn parts_make_the_whole_and_have_something_of_everything() {
         let all = matrix(&[], 1_000);
-        for of in (1..=8).chain([all.len()]) {
+        for of in (1..=12).chain([all.len()]) {
             let parts = (1..=of).map(|number| Part { number, of }.cells(all.clone()));
             let parts: Vec<_> = parts.collect();
             let seeds: Vec<_> = parts.iter().flatten().map(|cell| cell.seed).collect();
@@ -313,7 +313,7 @@ mod tests {
                 for workload in Workload::basic().iter().filter(|_| of <= 8) {
                     assert!(cells.iter().any(|cell| cell.workload == *workload), "{of} parts");
                 }
-                assert!((load_s(cells.len()) + AROUND_S) * cells.len() as u64 <= 3_600 || of < 8);
+                assert!((load_s(cells.len()) + AROUND_S) * cells.len() as u64 <= 3_600 || of < 12);
             }
         }
         let fewer = matrix(&[Kind::PowerAll], 1_000);

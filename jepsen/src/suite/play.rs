@@ -13,7 +13,7 @@ use crate::{
     finding::{Finding, as_result},
     nemesis::{
         fault::Fault,
-        strike::{Phase, Strike, Trace},
+        strike::{JUDGED, Phase, Strike, Trace},
     },
     operations::{Context, Course, Place},
     plan::{
@@ -119,13 +119,14 @@ impl Player<'_> {
         let own_phase = watch::Sender::new(Phase::Waiting);
         let phase = during.map_or(&own_phase, |context| &context.phase);
         let recorder = &self.world.recorder;
+        let shortest = if fault.kind().tests_service() { JUDGED } else { Duration::ZERO };
         let mut strike = Strike {
             world: self.world,
             site: self.world.site(place.site),
             group: place.group,
             seed: self.world.seed.fork(&format!("fault {turn}")),
             what: fault.to_string(),
-            length: Duration::from_millis(for_ms),
+            length: Duration::from_millis(for_ms).max(shortest),
             is_during_operation: during.is_some(),
             phase,
             trace: Trace::default(),

@@ -135,5 +135,12 @@ impl Bystander {
 }
 
 fn moves_leaders(kind: Kind) -> bool {
-    matches!(kind, Kind::Transfer | Kind::RollingRestart | Kind::Member)
+    matches!(
+        kind,
+        Kind::Transfer
+            | Kind::RollingRestart
+            | Kind::Member
+            | Kind::KilledCommand
+            | Kind::OverlappingCommands
+    )
 }

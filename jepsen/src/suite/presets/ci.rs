@@ -1,4 +1,5 @@
-//! `jepsen ci`: one plan with every service, the application, and every open operation.
+//! `jepsen ci`: one plan with every service, the application, and every open operation, and one
+//! with a past, neighbours and half-alive faults.
 
 use std::path::Path;
 
@@ -14,6 +15,7 @@ use crate::{
 };
 
 const PLAN: &str = include_str!("../../../scenarios/ci.json");
+const IN_SERVICE: &str = include_str!("../../../scenarios/in-service.json");
 
 /// The combined plan. What this machine can't do is reported as skipped.
 pub fn plan(store: &Path, seed: u64) -> Result<Plan> {
@@ -23,12 +25,28 @@ pub fn plan(store: &Path, seed: u64) -> Result<Plan> {
     for meanwhile in faults.filter(|meanwhile| meanwhile.fault.kind() == Kind::PowerAll) {
         meanwhile.fault = crash.clone();
     }
+    Ok(fit_kafka(plan))
+}
+
+/// The plan of a cluster in service. What this machine can't do is reported as skipped.
+pub fn in_service(store: &Path, seed: u64) -> Result<Plan> {
+    let mut plan = Plan { seed, ..serde_json::from_str(IN_SERVICE)? };
+    let missing = doctor::missing(store, &[Need::Past, Need::FaultyDisks].into())?.join("; ");
+    if !missing.is_empty() {
+        say(&format!("SKIPPED past: not possible here, so the cluster is new: {missing}\n"));
+        plan.topology.past = false;
+        plan.schedule.windows.retain(|window| !window.fault.needs().contains(&Need::Past));
+    }
+    Ok(fit_kafka(plan))
+}
+
+fn fit_kafka(mut plan: Plan) -> Plan {
     if std::process::Command::new("go").arg("version").output().is_err() {
         say("SKIPPED kafka-faults: Kafka's clients need Go\n");
         plan.topology.services.retain(|service| *service != Service::Kafka);
         plan.clients.workload.retain(|workload| *workload != Workload::Application);
     }
-    Ok(plan)
+    plan
 }
 
 /// Six short runs on one group without TLS, with the default timing and a heavier load.

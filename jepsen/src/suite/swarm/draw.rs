@@ -15,6 +15,7 @@ use crate::{
     workload::kinds::{Clients, Workload},
     world::{
         CROWDED_MACHINE,
+        kafka::Library,
         needs::Need,
         topology::{Install, Service, Topology},
     },
@@ -28,6 +29,9 @@ const CANDIDATES: usize = 40;
 
 /// Operations a second. The load is light, because the nodes of several plans share the machine.
 pub(super) const RATE: u64 = 30;
+
+/// The length of a lasting fault. The groups get ten seconds to react, and are watched for as long again.
+const LASTING_MS: u64 = 22_000;
 
 /// Where a fault is expected to strike. The grid counts where it really did.
 const EXPECTED: Struck = Struck { first_site: true, source: true };
@@ -81,10 +85,15 @@ fn empty_plan(number: u64, seed: &mut Seed) -> Plan {
     topology.archiving.every_ms = 1_000;
     let possible = WORKLOADS.into_iter().filter(|workload| are_met(workload.needs(), &topology));
     let mut workloads: Vec<_> = possible.filter(|_| seed.one_in(2)).collect();
+    workloads.retain(|workload| *workload != Workload::Transactions || topology.sites == 1);
     if workloads.is_empty() {
         workloads.push(Workload::Mixed);
     }
-    let clients = Clients::of(&workloads, RATE);
+    let mut clients = Clients::of(&workloads, RATE);
+    if workloads.contains(&Workload::Transactions) {
+        topology.kafka_transactions = true;
+        clients.transactions_with = (!seed.one_in(3)).then(|| *seed.pick(&Library::ALL));
+    }
     Plan {
         topology,
         clients,
@@ -138,6 +147,8 @@ fn choice(plan: &Plan, operation: Option<Operation>, kind: Kind, seed: &mut Seed
         }
         None => {
             let aim = Aim { site: 0, group: seed.below(1 << 10) as u32 };
+            let is_lasting = kind.tests_service() || kind == Kind::NoMajority || seed.one_in(4);
+            let for_ms = if is_lasting { LASTING_MS } else { for_ms };
             schedule.windows.push(Window { aim, ..Window::new(QUIET_MS, for_ms, fault) });
         }
     }

@@ -24,7 +24,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 
 pub use self::render::PAGE;
 use self::{
-    feature::Pair,
+    feature::{Line, Pair},
     grid::{Grid, State},
     reduce::Attempt,
     stored::{REDUCED, Stored},
@@ -56,6 +56,12 @@ pub struct Swarm {
     /// Stop earlier, when every possible pair has run. Exit with 2 if some have not.
     #[arg(long)]
     until_covered: bool,
+    /// Draw plans only for these rows and columns of the grid, separated by commas.
+    #[arg(long, value_name = "FAULTS,FEATURES", value_delimiter = ',')]
+    only: Vec<Line>,
+    /// A folder with quorate and quorate-node of an earlier release, which write every other past.
+    #[arg(long, value_name = "FOLDER")]
+    past_programs: Option<PathBuf>,
     /// How many plans run at a time.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
     parallel: u8,
@@ -112,7 +118,8 @@ impl Swarm {
                 say(&(serde_json::to_string_pretty(&cells)? + "\n"));
             }
         }
-        if self.until_covered && grid.count(State::NeverRun) > 0 {
+        let mut asked = grid.cells.iter().filter(|(pair, _)| pair.is_in(&self.only));
+        if self.until_covered && asked.any(|(_, cell)| cell.state == State::NeverRun) {
             code = worse(code, 2);
         }
         Ok(worse(code, u8::from(grid.count(State::Invalid) > 0)))
@@ -155,15 +162,19 @@ impl Swarm {
                 && began.elapsed().as_secs() < self.time_limit
             {
                 let open = grid.open(&build).filter(|pair| attempts.get(pair) < Some(&ATTEMPTS));
+                let open = open.filter(|pair| pair.is_in(&self.only));
                 let mut wanted = &open.cloned().collect::<BTreeSet<_>>() - &in_flight;
                 if wanted.is_empty() && !self.until_covered {
-                    wanted = least_run(&grid);
+                    wanted = least_run(&grid, &self.only);
                 }
                 if wanted.is_empty() {
                     break;
                 }
                 let mut drawn = draw::plan(seed, &wanted);
                 drawn.plan.clients.rate = self.rate;
+                if drawn.plan.topology.past && seed.is_multiple_of(2) {
+                    drawn.plan.topology.past_programs.clone_from(&self.past_programs);
+                }
                 seed = seed.wrapping_add(1);
                 drawn.pairs.iter().for_each(|pair| *attempts.entry(pair.clone()).or_default() += 1);
                 in_flight.extend(drawn.pairs.iter().cloned());
@@ -228,8 +239,12 @@ impl Swarm {
 }
 
 /// The half of the possible pairs that has run least often.
-fn least_run(grid: &Grid) -> BTreeSet<Pair> {
-    let mut cells: Vec<_> = grid.cells.iter().filter(|(_, cell)| cell.reason.is_none()).collect();
+fn least_run(grid: &Grid, only: &[Line]) -> BTreeSet<Pair> {
+    let mut cells: Vec<_> = grid
+        .cells
+        .iter()
+        .filter(|(pair, cell)| cell.reason.is_none() && pair.is_in(only))
+        .collect();
     cells.sort_by_key(|(_, cell)| cell.turns);
-    cells[..cells.len() / 2].iter().map(|(pair, _)| (*pair).clone()).collect()
+    cells[..cells.len().div_ceil(2)].iter().map(|(pair, _)| (*pair).clone()).collect()
 }

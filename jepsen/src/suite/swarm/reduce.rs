@@ -100,6 +100,9 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
         add(&|plan| plan.schedule.steps[step].meanwhile = None);
     }
     add(&|plan| plan.topology.placement = false);
+    add(&|plan| plan.topology.past_programs = None);
+    add(&|plan| plan.topology.past = false);
+    add(&|plan| plan.clients.transactions_with = None);
     add(&|plan| plan.topology.follow = false);
     add(&|plan| plan.topology.nodes = 3);
     add(&|plan| plan.topology.install = Install::Files);
