@@ -151,11 +151,24 @@ class Session:
             self._member.leave()
 
 
+def execute(session: Session, command: Json) -> object:
+    try:
+        return getattr(session, command["do"])(command)
+    except SystemError as error:
+        # The binding still runs delivery callbacks after a fatal error, and each of them wraps that error.
+        cause: BaseException | None = error
+        while isinstance(cause, SystemError):
+            cause = cause.__cause__
+        if isinstance(cause, KafkaException):
+            raise cause from None
+        raise
+
+
 def serve(session: Session) -> None:
     for line in sys.stdin:
         command = json.loads(line)
         try:
-            answer = {"ok": getattr(session, command["do"])(command)}
+            answer = {"ok": execute(session, command)}
         except KafkaException as error:
             print(f"{command['do']}: {error}", file=sys.stderr)
             answer = {"error": {"kind": str(error), "code": error.args[0].code()}}
