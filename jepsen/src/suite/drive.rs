@@ -40,7 +40,16 @@ pub struct Finished {
 /// # Errors
 /// The run itself failed. Failures of the servers are in the results instead.
 pub async fn run(options: &Options, seed: u64) -> Result<Finished> {
-    run_plan(options, &options.plan(seed)?).await
+    let plan = options.plan(seed)?;
+    if options.plan.is_none() && options.schedule.is_none() && options.scenario.is_none() {
+        let mut left_out = options.kinds().map_err(anyhow::Error::msg)?;
+        left_out.retain(|kind| !plan.schedule.kinds().contains(kind));
+        if !left_out.is_empty() {
+            let names: Vec<_> = left_out.iter().map(|kind| kind.name()).collect();
+            eprintln!("warning: no time is left for {}; raise --time-limit", names.join(", "));
+        }
+    }
+    run_plan(options, &plan).await
 }
 
 /// Does one run of this plan. The options give only its backend and its place in the store.
