@@ -136,7 +136,17 @@ export function tables(real: RealGateway): void {
       assert.deepEqual([row?.value, local, cache.size], ["outside", false, 1]);
       await quorate.deleteLog("cached");
       await until("the cache has ended", () => cache.size === 0);
-      await rejects(cache.get("a", { maxStalenessMs: "any" }), "LOG_NOT_FOUND");
+      // A read without a bound may reach a replica that has not applied the deletion yet.
+      await until("the table is gone", async () => {
+        const reading = cache.get("a", { maxStalenessMs: "any" });
+        const answer = await reading.catch(() => undefined);
+        if (answer !== undefined) {
+          assert.equal(answer.local, false);
+          return false;
+        }
+        await rejects(reading, "LOG_NOT_FOUND");
+        return true;
+      });
     } finally {
       cache.close();
     }
