@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{OpenError, is_damage, segment};
+use super::{OpenError, segment, writer::Writer};
 use crate::durable;
 
 pub(super) struct EndMarker {
@@ -25,33 +25,52 @@ impl EndMarker {
         Self { path, recorded: None, has_warned: false }
     }
 
-    /// Records that a segment has a batch. The batch must be durable, and not yet confirmed.
-    pub(super) fn record(&mut self, segment: u64) -> io::Result<()> {
-        if self.recorded == Some(segment) {
-            return Ok(());
-        }
-        match durable::overwrite(&self.path, encode(segment).as_bytes()) {
-            Ok(()) => (self.recorded, self.has_warned) = (Some(segment), false),
-            Err(error) if is_damage(&error) => return Err(error),
-            // Only the log can free a full disk, and a deleted file is put back. The next batch tries again.
-            Err(error) if !self.has_warned => {
-                tracing::warn!(path = %self.path.display(), %error, "can't record the end of the Raft log yet");
+    fn record(&mut self, segment: u64) -> io::Result<()> {
+        if let Err(error) = durable::overwrite(&self.path, encode(segment).as_bytes()) {
+            if !self.has_warned {
+                let path = self.path.display();
+                tracing::warn!(%path, %error, "the Raft log waits until it can record its end");
                 self.has_warned = true;
             }
-            Err(_) => {}
+            return Err(error);
         }
+        self.recorded = Some(segment);
+        self.has_warned = false;
         Ok(())
+    }
+}
+
+impl Writer {
+    /// Returns when the marker names the current segment, which must have a durable batch. Until
+    /// then nothing is confirmed. A deleted marker is put back with the node's other small files.
+    pub(super) fn record_end(&mut self) -> io::Result<()> {
+        let segment = self.current().id;
+        if self.end_marker.as_ref().is_none_or(|marker| marker.recorded == Some(segment)) {
+            return Ok(());
+        }
+        self.until_done(|writer| {
+            let segment = writer.current().id;
+            writer.end_marker.as_mut().expect("checked above").record(segment)
+        })
     }
 }
 
 /// Checks that the log in `dir` reaches the segment that the file `marker` names.
 ///
 /// # Errors
-/// [`OpenError::Corrupt`] if it doesn't, or a file system error.
+/// [`OpenError::Corrupt`] if it doesn't, or if the marker is missing; or a file system error.
 pub fn check_end(dir: &Path, marker: &Path) -> Result<(), OpenError> {
     let content = durable::read(marker);
     let content = content.map_err(|source| OpenError::Io { path: marker.to_owned(), source })?;
-    let Some(recorded) = content.as_deref().and_then(decode) else { return Ok(()) };
+    // Every release creates it before the first batch. Whatever deleted it may have deleted segments too.
+    let Some(content) = content else {
+        return Err(OpenError::Corrupt {
+            path: marker.to_owned(),
+            at: 0,
+            why: "the file is missing, so nothing shows that the log is complete".to_owned(),
+        });
+    };
+    let Some(recorded) = decode(&content) else { return Ok(()) };
     let listed = segment::list(dir);
     let (segments, _) = listed.map_err(|source| OpenError::Io { path: dir.to_owned(), source })?;
     if segments.range(recorded..).next().is_some() {

@@ -230,7 +230,10 @@ impl LogStore {
         })?;
         let method = durability::probe(dir, options.durability).map_err(io)?;
         let recovered = recovery::recover(dir, &options)?;
-        if let Some(marker) = &options.end_marker {
+        let has_batches = recovered.next_batch > 1;
+        if let Some(marker) = &options.end_marker
+            && (has_batches || marker.try_exists().map_err(io)?)
+        {
             check_end(dir, marker)?;
         }
         let states = recovered.states();

@@ -307,9 +307,7 @@ impl Writer {
         if (method == Method::Fdatasync && !planted) || (planted && has(Kind::Vote)) {
             self.options.disk.sync(file)?;
         }
-        if let Some(marker) = &mut self.end_marker {
-            marker.record(segment.id)?;
-        }
+        self.record_end()?;
         let counters = &self.shared.counters;
         counters.synced(started.elapsed());
         self.shared.writes.advance();

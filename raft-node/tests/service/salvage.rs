@@ -299,3 +299,21 @@ async fn damage_is_named_and_the_rest_is_served() {
     assert!(code == Some(74) && why.contains("nothing can be salvaged"), "{code:?}: {why}");
     assert!(tree(elsewhere.path()).is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_without_its_newest_segment_is_served_with_a_warning() {
+    let (mut cluster, [log, _]) = lone_node().await;
+    cluster.stop(0).await;
+    cluster.run(0);
+    cluster.leader().await;
+    append(&mut cluster.logs(0), &log, &["in the newest segment"]).await;
+    cluster.kill(0);
+    let newest = files(&cluster.data_dir(0).join("log"), "seg").pop().expect("a segment");
+    fs::remove_file(newest).expect("it exists");
+
+    let salvage = Salvage::start(&cluster.config(0), &[]).await;
+    let warning = salvage.report["warnings"][0].as_str().expect("a warning");
+    assert!(warning.contains("may lack their last records"), "{warning}");
+    assert_eq!(salvage.values(&log).await.expect("a read"), [log]);
+    salvage.stop().await;
+}

@@ -95,10 +95,8 @@ fn a_log_without_its_newest_segments_is_refused() {
     let marked =
         || Options { segment_bytes: 8 * SEGMENT, end_marker: Some(marker.clone()), ..options() };
     let store = open_with(&dir, marked()).0;
-    // The log works without the file, and updates it as soon as it exists.
-    fill(&store, 0..7, ENTRY_BYTES);
     fs::write(&marker, "").unwrap();
-    fill(&store, 7..8, 10);
+    fill(&store, 0..7, ENTRY_BYTES);
     store.close();
 
     // This start begins a segment without a batch, whose loss is harmless.
@@ -113,4 +111,27 @@ fn a_log_without_its_newest_segments_is_refused() {
         let error = LogStore::open(&dir, marked()).err().expect("it has lost entries");
         assert!(matches!(error, OpenError::Corrupt { path, .. } if path == segments[&3]));
     }
+}
+
+#[test]
+fn nothing_is_confirmed_until_the_end_of_the_log_is_recorded() {
+    let root = scratch();
+    let dir = root.path().join("log");
+    let marker = root.path().join("marker");
+    let marked = || Options { end_marker: Some(marker.clone()), ..options() };
+    let store = open_with(&dir, marked()).0;
+    std::thread::scope(|scope| {
+        let appending = scope.spawn(|| fill(&store, 0..1, 10));
+        while store.inner.shared.obstacle.lock().is_none() {
+            assert!(!appending.is_finished(), "the entry was confirmed without a marker");
+            std::thread::yield_now();
+        }
+        File::create(&marker).unwrap();
+    });
+    store.close();
+    assert!(!fs::read(&marker).unwrap().is_empty());
+
+    fs::remove_file(&marker).unwrap();
+    let error = LogStore::open(&dir, marked()).err().expect("its end is unknown");
+    assert!(matches!(error, OpenError::Corrupt { path, .. } if path == marker));
 }

@@ -177,7 +177,8 @@ fn warnings(config: &Config, data: &Data) -> Vec<String> {
             .to_owned()
     });
     let end = (data.lacks_log_end && data.log_damage.is_none()).then(|| {
-        "the newest segments of the Raft log are missing, so the groups may lack their last records"
+        "the newest segments of the Raft log are missing, or the file that names them, so the groups \
+         may lack their last records"
             .to_owned()
     });
     log.chain(end).chain(differed).collect()
