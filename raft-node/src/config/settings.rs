@@ -190,7 +190,7 @@ pub struct Node {
 ///
 /// A follower that hears nothing from its leader waits for `election_max_ms` (the lease, during
 /// which it also votes for nobody) and then for a random time between `election_min_ms` and
-/// `election_max_ms` before it starts an election. With the defaults that is 625 to 800 ms, so that
+/// `election_max_ms` before it starts an election. With the defaults that is 675 to 900 ms, so that
 /// appends continue within a second after a leader was lost (docs/operating/sizing.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -207,7 +207,7 @@ pub struct Raft {
 
 impl Default for Raft {
     fn default() -> Self {
-        Self { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 400, threads: 0 }
+        Self { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 450, threads: 0 }
     }
 }
 

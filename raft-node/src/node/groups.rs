@@ -286,7 +286,8 @@ impl<L: RaftLog + LogSize> Parts<L> {
         raft_config.enable_elect = replica.generation == 0;
         let appended = log.clone();
         let last_index = move || appended.state().last.map_or(0, |(_, index)| index);
-        let network = NetworkFactory::new(self.peer_client.clone(), id.0, last_index);
+        let lease = Duration::from_millis(settings.timing.election_max_ms);
+        let network = NetworkFactory::new(self.peer_client.clone(), id.0, lease, last_index);
         let catching_up = network.catching_up().clone();
         let machine =
             StateMachine::new(state.clone()).reading(log.clone()).sharing(log.in_segments());
@@ -299,7 +300,6 @@ impl<L: RaftLog + LogSize> Parts<L> {
         )
         .await
         .map_err(|e| group_stopped(id, &Stopped::from(&e)))?;
-        let lease = Duration::from_millis(settings.timing.election_max_ms);
         Ok((Group::new(id, raft, state, lease), catching_up))
     }
 }

@@ -47,15 +47,17 @@ pub struct NetworkFactory {
     /// Kept between connections: a peer may lose its disk in between.
     confirmed: Arc<Mutex<BTreeMap<(NodeId, ReplicaId), Confirmed>>>,
     last_appended: LastAppended,
+    lease: Duration,
 }
 
 impl NetworkFactory {
     /// For group `group`, calling through `client`. `last_appended` returns the index of the last
-    /// entry in this node's log of the group, without blocking.
+    /// entry in this node's log of the group, without blocking. `lease` is the leader lease.
     #[must_use]
     pub fn new(
         client: Arc<PeerClient>,
         group: u32,
+        lease: Duration,
         last_appended: impl Fn() -> u64 + Send + Sync + 'static,
     ) -> Self {
         Self {
@@ -64,6 +66,7 @@ impl NetworkFactory {
             group,
             confirmed: Arc::default(),
             last_appended: Arc::new(last_appended),
+            lease,
         }
     }
 
@@ -85,6 +88,7 @@ impl NetworkFactory {
             confirmed: confirmed.entry((target, replica)).or_default().clone(),
             last_appended: self.last_appended.clone(),
             heartbeats,
+            lease: self.lease,
         }
     }
 }
@@ -116,6 +120,9 @@ pub struct Network {
     catching_up: CatchingUp,
     confirmed: Confirmed,
     last_appended: LastAppended,
+    /// Bounds each call on the control lane. openraft suggests shorter limits, but also uses late
+    /// answers. That is safe, because it dates a confirmation by when the request was made.
+    lease: Duration,
 }
 
 impl Network {
@@ -137,12 +144,8 @@ impl Network {
         }
     }
 
-    async fn ask_vote(
-        &self,
-        request: Request,
-        timeout: Duration,
-    ) -> Result<VoteResponse, CallError> {
-        match self.control(request, timeout).await? {
+    async fn ask_vote(&self, request: Request) -> Result<VoteResponse, CallError> {
+        match self.control(request, self.lease).await? {
             Reply::Vote(reply) => {
                 wire::vote_reply(&reply).map_err(|e| self.client.malformed(&self.to, e))
             }
@@ -196,9 +199,11 @@ impl NetStreamAppend<TypeConfig> for Network {
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
         if self.heartbeats {
-            // One at a time. openraft waits for as long as the call takes, so its limit is
-            // enforced here.
-            let (this, timeout) = (&*self, option.hard_ttl());
+            // One at a time. openraft waits for as long as the call takes, so the limit is
+            // enforced here: the end of the lease that the previous heartbeat has earned.
+            let interval = option.hard_ttl();
+            let timeout = self.lease.saturating_sub(interval);
+            let this = &*self;
             let beats = input.then(move |request| async move {
                 this.heartbeat(request, timeout).await.map_err(|e| rpc_error(&e))
             });
@@ -219,10 +224,10 @@ impl NetVote<TypeConfig> for Network {
     async fn vote(
         &mut self,
         rpc: VoteRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse, RPCError<TypeConfig>> {
         let request = Request::Vote(wire::vote_frame(&rpc));
-        let answer = self.ask_vote(request, option.soft_ttl()).await;
+        let answer = self.ask_vote(request).await;
         answer.map_err(|e| self.timed_out(RPCTypes::Vote, &e))
     }
 
@@ -231,10 +236,10 @@ impl NetVote<TypeConfig> for Network {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse, RPCError<TypeConfig>> {
         let request = Request::PreVote(wire::vote_frame(&rpc));
-        let answer = self.ask_vote(request, option.soft_ttl()).await;
+        let answer = self.ask_vote(request).await;
         answer.map_err(|e| self.timed_out(RPCTypes::PreVote, &e))
     }
 }
@@ -243,10 +248,10 @@ impl NetTransferLeader<TypeConfig> for Network {
     async fn transfer_leader(
         &mut self,
         req: TransferRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferResponse, RPCError<TypeConfig>> {
         let request = Request::TransferLeader(wire::transfer_frame(&req));
-        let answer = match self.control(request, option.soft_ttl()).await {
+        let answer = match self.control(request, self.lease).await {
             Ok(Reply::TransferLeader(reply)) => {
                 wire::transfer_reply(&reply).map_err(|e| self.client.malformed(&self.to, e))
             }

@@ -33,7 +33,7 @@ pub struct PeerOptions {
     pub append_deadline: Duration,
     /// Maximum connections from other nodes.
     pub connections: usize,
-    /// Timeout for connecting and opening a stream.
+    /// Timeout for connecting and opening a stream, which takes three round trips with TLS.
     pub connect_timeout: Duration,
     /// HTTP/2 ping interval on every connection, idle ones included.
     pub keepalive_interval: Duration,
@@ -65,7 +65,7 @@ impl Default for PeerOptions {
             append_window_bytes: 8 * 1024 * 1024,
             append_deadline: Duration::from_secs(3),
             connections: 1024,
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: Duration::from_secs(2),
             keepalive_interval: Duration::from_secs(1),
             keepalive_timeout: Duration::from_secs(2),
             reconnect_backoff: (Duration::from_millis(20), Duration::from_millis(500)),

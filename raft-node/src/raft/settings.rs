@@ -1,17 +1,37 @@
 //! openraft's settings, each with its reason.
 
+use std::time::Duration;
+
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 /// Timing of heartbeats and elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// The leader's heartbeat interval, and the time limit for an answer, which doesn't wait for
-    /// the follower's disk (`peer::raft_handler`).
+    /// The leader's heartbeat interval. An answer counts until the lease ends.
     pub heartbeat_ms: u64,
     /// Lower end of the randomized election timeout.
     pub election_min_ms: u64,
     /// Upper end of the election timeout, and the leader lease.
     pub election_max_ms: u64,
+}
+
+impl Timing {
+    /// How often a leader offers its core a heartbeat, given the age of its latest confirmation.
+    ///
+    /// openraft has one heartbeat in flight to each follower. After the answer it sends the latest
+    /// one that was offered, dated by the offer. So a confirmation gets as old as two round trips
+    /// plus this interval. Frequent offers keep that within the lease on a long route, and send
+    /// nothing more along it.
+    #[must_use]
+    pub fn offer_interval(self, quorum_ack_age: Option<Duration>) -> Duration {
+        let heartbeat = Duration::from_millis(self.heartbeat_ms);
+        let lease = Duration::from_millis(self.election_max_ms);
+        let late = (heartbeat * 2).max(lease / 3)..lease;
+        match quorum_ack_age {
+            Some(age) if late.contains(&age) => heartbeat / 5,
+            _ => heartbeat,
+        }
+    }
 }
 
 /// Most entries in one AppendEntries message. [`super::log_storage`] bounds its bytes; this only
@@ -79,6 +99,16 @@ mod tests {
         assert_eq!(config.enable_pre_vote, Some(true));
         assert_eq!(config.allow_log_reversion, None);
         assert!(config.quorum_loss_probe_interval.unwrap() >= 2 * timing.election_max_ms);
+    }
+
+    #[test]
+    fn the_default_lease_outlasts_two_round_trips_of_200_ms() {
+        let crate::config::Raft { heartbeat_ms, election_min_ms, election_max_ms, .. } =
+            crate::config::Raft::default();
+        let timing = Timing { heartbeat_ms, election_min_ms, election_max_ms };
+        let interval_ms = |age_ms| timing.offer_interval(Some(Duration::from_millis(age_ms))).as_millis();
+        assert_eq!([0, 80, 200, 400, 500].map(interval_ms), [75, 75, 15, 15, 75]);
+        assert!(2 * 200 + interval_ms(400) < election_max_ms.into());
     }
 
     #[test]

@@ -202,7 +202,7 @@ async fn open(
     let raft = RaftHandle::new(
         id,
         raft_config,
-        NetworkFactory::new(client, GROUP, move || appended.last_index()),
+        NetworkFactory::new(client, GROUP, lease, move || appended.last_index()),
         LogStorage::new(log.clone()),
         StateMachine::new(state.clone()).reading(log),
     )

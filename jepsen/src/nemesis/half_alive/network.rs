@@ -52,7 +52,7 @@ pub fn draw_peer_port(target: Target, seed: &mut Seed) -> Fault {
 /// Raft needs a round trip below the election timeout. That is at least 225 ms in a plain cluster, and
 /// 500 ms in the others, whose heartbeats are up to 250 ms apart.
 pub fn draw_round_trip(topology: &Topology, seed: &mut Seed) -> Fault {
-    let choices: &[u64] = if topology.is_plain() { &[100, 130] } else { &[200, 280, 300, 320] };
+    let choices: &[u64] = if topology.is_plain() { &[130, 200] } else { &[200, 280, 300, 320] };
     Fault::RoundTrip { round_trip_ms: *seed.pick(choices) }
 }
 

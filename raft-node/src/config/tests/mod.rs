@@ -68,7 +68,7 @@ fn what_is_not_set_has_its_default() {
     assert_eq!((config.node_id, config.groups, config.nodes.len()), (1, 1, 3));
     assert_eq!(
         config.raft,
-        Raft { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 400, threads: 0 }
+        Raft { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 450, threads: 0 }
     );
     assert_eq!(config.log.segment_bytes(), 64 * 1024 * 1024);
     assert_eq!(config.limits.max_request_bytes(), 8 * 1024 * 1024);

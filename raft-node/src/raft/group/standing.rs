@@ -97,6 +97,11 @@ impl Group {
         self.role_in(&self.raft.metrics().borrow_watched())
     }
 
+    /// On a leader, the time since a quorum last acknowledged it.
+    pub(super) fn quorum_ack_age(&self) -> Option<Duration> {
+        quorum_ack_age(&self.raft.metrics().borrow_watched())
+    }
+
     /// A few of the vital signs. Each read needs them, so this is cheaper than [`Self::vitals`].
     #[must_use]
     pub fn standing(&self) -> Standing {

@@ -3,8 +3,6 @@
 //! openraft would time the heartbeats of each group separately. Here those of all groups go out together, and share
 //! their system calls, which are most of the work of an idle node.
 
-use std::time::Duration;
-
 use openraft::ServerState;
 
 use super::Group;
@@ -33,14 +31,14 @@ impl Group {
     /// Sends heartbeats while this node leads, and lets it start elections while it may. The core has to be started
     /// without `enable_tick`. Ends with the core.
     pub async fn keep_time(self, timing: Timing) {
-        let heartbeat = Duration::from_millis(timing.heartbeat_ms);
         let mut changes = self.changes.clone();
         loop {
             let leads = changes.borrow_and_update().state == ServerState::Leader;
             self.switch_elections();
             let has_stopped = if leads {
                 let sent = self.raft.trigger().heartbeat().await;
-                let changed = runtime::timeout(runtime::until_beat(heartbeat), changes.changed());
+                let interval = timing.offer_interval(self.quorum_ack_age());
+                let changed = runtime::timeout(runtime::until_beat(interval), changes.changed());
                 sent.is_err() || matches!(changed.await, Ok(Err(_)))
             } else {
                 changes.changed().await.is_err()
@@ -57,7 +55,7 @@ impl Group {
         self.switch_elections();
     }
 
-    /// A replica that can't write or apply its entries starts no elections.
+    /// A replica that can't write, send or apply its entries starts no elections.
     pub fn set_stuck(&self, is_stuck: bool) {
         let was_stuck = std::mem::replace(&mut self.restraints.lock().is_stuck, is_stuck);
         if was_stuck != is_stuck {
