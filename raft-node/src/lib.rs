@@ -23,6 +23,7 @@
 //! | `config`, `shutdown` | the settings; signals, and a timeout for each step of a shutdown |
 //! | `observe` | metrics, log lines, exit codes, and the HTTP port |
 //! | `connections`, `log_store` | incoming connections and their limits; the Raft log on disk |
+//! | `fitness` | which nodes are fit to lead |
 //! | `clock`, `disk` | the time on which the nodes agree; free space, the reserve, and what happens when a disk is full |
 //! | `advice`, `backoff`, `budget`, `crash`, `durable`, `layout`, `member`, `runtime` | what many modules need |
 mod advice;
@@ -38,6 +39,7 @@ mod connections;
 pub mod crash;
 pub mod disk;
 mod durable;
+pub mod fitness;
 pub mod join;
 #[cfg(test)]
 mod layers;

@@ -27,6 +27,7 @@ use crate::{
         health::{Disks, PeerDisk},
         reserve::Reserve,
     },
+    fitness::Fitness,
     layout::KnownLayout,
     member::NodeId,
     raft::state_machine::GroupState,
@@ -104,6 +105,7 @@ pub struct Builds {
     full: RwLock<BTreeSet<NodeId>>,
     any_full: AtomicBool,
     pub disks: Arc<Disks>,
+    pub fitness: Arc<Fitness>,
     pub leaders: KnownLeaders,
     /// This node, and the groups that it knows of.
     layout: OnceLock<(NodeId, Arc<KnownLayout>)>,

@@ -1,6 +1,7 @@
 //! Calls to peers: introduces this node, checks which node answers, and records which peers refuse
 //! this one. Everything that calls a peer goes through here.
 
+mod checks;
 mod copies;
 mod error;
 mod hello;

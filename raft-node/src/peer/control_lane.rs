@@ -95,6 +95,11 @@ async fn decide(shared: &Shared, frame: pb::ControlFrame) -> Result<Reply, pb::P
             let answer = handler.transfer_leader(request).await?;
             Ok(Reply::TransferLeader(transfer_reply_frame(&answer)))
         }
+        Some(Request::Service(report)) => {
+            let fitness = &shared.host.builds().fitness;
+            fitness.note(from, report);
+            Ok(Reply::Service(fitness.own()))
+        }
         Some(Request::ReadProbe(probe)) => {
             if probe.groups.len() > quorate_state_machine::limits::MAX_GROUPS as usize {
                 return Err(error(

@@ -106,7 +106,8 @@ mod tests {
         let crate::config::Raft { heartbeat_ms, election_min_ms, election_max_ms, .. } =
             crate::config::Raft::default();
         let timing = Timing { heartbeat_ms, election_min_ms, election_max_ms };
-        let interval_ms = |age_ms| timing.offer_interval(Some(Duration::from_millis(age_ms))).as_millis();
+        let interval_ms =
+            |age_ms| timing.offer_interval(Some(Duration::from_millis(age_ms))).as_millis();
         assert_eq!([0, 80, 200, 400, 500].map(interval_ms), [75, 75, 15, 15, 75]);
         assert!(2 * 200 + interval_ms(400) < election_max_ms.into());
     }

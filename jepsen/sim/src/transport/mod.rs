@@ -130,6 +130,7 @@ fn kind(frame: &pb::ControlFrame) -> &'static str {
         Some(R::Vote(_)) => "vote",
         Some(R::PreVote(_)) => "pre-vote",
         Some(R::TransferLeader(_)) => "transfer",
+        Some(R::Service(_)) => "service",
         Some(R::ReadProbe(_)) => "probe",
         Some(R::Placement(_)) => "placement",
         None => "nothing",

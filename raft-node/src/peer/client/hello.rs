@@ -51,7 +51,7 @@ impl PeerClient {
     }
 
     /// What this node says about itself, without its start.
-    fn introduction(&self, identity: pb::Identity) -> pb::HelloRequest {
+    pub(super) fn introduction(&self, identity: pb::Identity) -> pb::HelloRequest {
         pb::HelloRequest {
             identity: Some(identity),
             groups: self.me.groups,
@@ -59,7 +59,7 @@ impl PeerClient {
             peer_address: self.host.peer_address(),
             client_address: self.host.client_address(),
             build: self.host.builds().frame(),
-            start: None,
+            ..pb::HelloRequest::default()
         }
     }
 

@@ -1,0 +1,43 @@
+//! The calls that check the paths to a peer's port (`crate::fitness`).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_proto::raft::v1::{self as pb, control_frame::Request, control_reply_frame::Reply};
+use quorate_state_machine::types::GroupId;
+
+use super::{CallError, PeerClient};
+use crate::peer::transport::{PeerAddress, PeerTransport};
+
+/// More than a jumbo frame, and little enough for a slow line that is busy.
+static PADDING: [u8; 10_000] = [0; 10_000];
+
+impl PeerClient {
+    /// Exchanges reports with a peer, and returns whether it has answered. The refusal of an older
+    /// release is an answer too.
+    pub async fn exchange_reports(&self, to: &PeerAddress, timeout: Duration) -> bool {
+        let fitness = &self.host.builds().fitness;
+        let request = Request::Service(fitness.own());
+        match self.control(to, GroupId(0).into(), request, timeout).await {
+            Ok(Reply::Service(report)) => {
+                fitness.note(to.node_id, report);
+                true
+            }
+            Err(CallError::Remote { .. }) => true,
+            // `control` logs why a peer does not answer.
+            Ok(_) | Err(_) => false,
+        }
+    }
+
+    /// Whether a message of several packets reaches a peer. A Hello has its own connection, so it
+    /// neither waits behind entries nor blocks heartbeats.
+    pub async fn delivers_large_message(&self, to: &PeerAddress, timeout: Duration) -> bool {
+        let request = pb::HelloRequest {
+            padding: Bytes::from_static(&PADDING),
+            ..self.introduction(self.me.frame_without_start(to.node_id))
+        };
+        let answer = self.transport.hello(&self.route(to), request, timeout).await;
+        let peer = to.node_id;
+        answer.inspect_err(|error| tracing::debug!(peer, %error, "a large message failed")).is_ok()
+    }
+}
