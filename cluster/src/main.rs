@@ -13,5 +13,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 static SETTINGS: &u8 = &b"oversize_threshold:0,dirty_decay_ms:30000\0"[0];
 
 fn main() -> std::process::ExitCode {
-    quorate_cluster::run(std::env::args_os()).into()
+    let exit = quorate_cluster::run(std::env::args_os());
+    quorate_kit::output::flush();
+    exit.into()
 }

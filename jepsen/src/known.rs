@@ -45,11 +45,6 @@ pub const UNDER_FAULTS: &[UnderFaults] = &[
         findings: SILENT_OUTAGE,
     },
     UnderFaults {
-        what: "logging blocks a node",
-        faults: &[Kind::BlockedStderr],
-        findings: &["no-progress"],
-    },
-    UnderFaults {
         what: "a node starts with all of its groups or with none",
         faults: &[Kind::DamagedGroups],
         findings: &["no-progress", "no-alarm", "unrepaired"],

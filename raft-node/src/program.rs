@@ -25,6 +25,7 @@ use crate::{
 
 /// Exits at once, without waiting for threads that a shutdown phase left behind when it timed out.
 fn end(code: ExitCode) -> ! {
+    quorate_logging::flush();
     process::exit(i32::from(code.code()))
 }
 
@@ -132,14 +133,15 @@ fn salvage_node(config: Config, args: &SalvageArgs) -> ! {
         end(ExitCode::Config);
     }
     panic::abort_on_panic();
-    // The readers may have closed the pipes.
-    let progress = |line: &str| drop(writeln!(std::io::stderr(), "{line}"));
+    let progress = |line: &str| quorate_logging::Stream::Stderr.line(line);
     let serving = |report: &Report| {
         let text = match args.output {
             Output::Table => report.to_string(),
             Output::Json => report.json(),
         };
-        let _ = writeln!(std::io::stdout(), "{text}");
+        // The report follows the lines about the progress.
+        quorate_logging::flush();
+        quorate_logging::Stream::Stdout.line(&text);
     };
     let threads = threads("salvage", config.edge_threads());
     let edge = Edge::new(threads.handle().clone());
@@ -175,6 +177,7 @@ fn run(config: Config, warnings: &[String]) -> ! {
             logging::silence_other_threads();
             tracing::error!(exit_code = fatal.code.code(), "{fatal}");
             if fatal.start_again {
+                quorate_logging::flush();
                 // A new process has nothing open in the old data.
                 let error = itself().args(env::args_os().skip(1)).exec();
                 tracing::error!("can't start this node again: {error}");

@@ -65,9 +65,14 @@ const CUT_SHORT: &[u8] = b"stopped at once by a second signal; nothing acknowled
 
 /// Only async-signal-safe calls (signal-safety(7)).
 extern "C" fn cut_short(_: libc::c_int) {
-    // SAFETY: writes a static buffer and exits; the interrupted code never continues.
+    let mut stderr = libc::pollfd { fd: libc::STDERR_FILENO, events: libc::POLLOUT, revents: 0 };
+    // SAFETY: polls one local entry, writes a static buffer and exits; the interrupted code never
+    // continues.
     unsafe {
-        libc::write(libc::STDERR_FILENO, CUT_SHORT.as_ptr().cast(), CUT_SHORT.len());
+        // A write to a full pipe would prevent the exit.
+        if libc::poll(&mut stderr, 1, 0) == 1 {
+            libc::write(libc::STDERR_FILENO, CUT_SHORT.as_ptr().cast(), CUT_SHORT.len());
+        }
         libc::_exit(libc::c_int::from(ExitCode::Software.code()));
     }
 }

@@ -107,6 +107,7 @@ fn the_environment_overrides_the_setting_of_what_is_logged() {
         tracing::debug!(target: "openraft::engine", "theirs, debug");
         tracing::info!(target: "openraft::engine", "theirs, info");
         tracing::warn!(target: "openraft::engine", "theirs, warn");
+        quorate_logging::flush();
         std::process::exit(0);
     }
     let cases: [(&str, Option<&str>, &[&str]); 5] = [
@@ -137,6 +138,7 @@ fn a_line_that_repeats_itself_is_written_once_and_counted() {
             let caller = if call < 10_000 { "a stranger" } else { "another one" };
             tracing::warn!(target: "h2::server", caller, "nonsense");
         }
+        quorate_logging::flush();
         std::process::exit(0);
     }
     let (_, text) = finish(child(this, "text").spawn().unwrap());
@@ -162,12 +164,27 @@ fn a_closed_stderr_does_not_take_the_node_down() {
         for _ in 0..10 {
             tracing::info!("nobody hears this");
         }
+        quorate_logging::flush();
         std::process::exit(33);
     }
     let mut child = child(this, "log").stdin(Stdio::piped()).spawn().unwrap();
     drop(child.stderr.take());
     drop(child.stdin.take());
     assert_eq!(child.wait().unwrap().code(), Some(33));
+}
+
+#[test]
+fn a_stderr_that_nobody_reads_blocks_neither_logging_nor_a_panic() {
+    let this = "a_stderr_that_nobody_reads_blocks_neither_logging_nor_a_panic";
+    if part().is_some() {
+        logging::start(Format::Text, "debug").unwrap();
+        while quorate_logging::dropped_lines() == 0 {
+            tracing::debug!("{:1000}", "nobody reads this");
+        }
+        return panic_in_a_task();
+    }
+    let mut child = child(this, "log").spawn().unwrap();
+    assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGABRT));
 }
 
 /// Reports that it is ready, waits for a signal, then blocks the event loop.
@@ -270,6 +287,7 @@ fn the_last_line_gives_the_cause() {
         logging::silence_other_threads();
         tracing::error!("why it ended");
         threads.into_iter().for_each(|thread| thread.join().unwrap());
+        quorate_logging::flush();
         std::process::exit(74);
     }
     let (status, said) = finish(child(this, "end").spawn().unwrap());

@@ -5,7 +5,8 @@
 //! separated by commas (`info,quorate_raft_node::peer=debug`). Libraries log at `warn` and above
 //! unless they are named: openraft alone writes several lines for each entry at `debug`.
 //!
-//! A line that repeats is written once a minute (`repeats`).
+//! A line that repeats is written once a minute (`repeats`). No caller waits for stderr
+//! ([`quorate_logging`]).
 
 mod repeats;
 
@@ -17,6 +18,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_logging::Stream;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, fmt::format::JsonFields};
 
@@ -102,7 +104,9 @@ pub fn start(format: Format, level: &str) -> Result<(), LoggingError> {
                 .try_init()
         }
     };
-    started.map_err(|e| LoggingError { source_name: "logging", why: e.to_string() })
+    let failed = |why: String| LoggingError { source_name: "logging", why };
+    started.map_err(|error| failed(error.to_string()))?;
+    Stream::Stderr.start_queue().map_err(|error| failed(error.to_string()))
 }
 
 /// The only thread that may still log; `None`: all may.
@@ -119,16 +123,16 @@ struct Lines;
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // Held while writing, so that no other line ends after the last one.
+        // Held while the line is queued, so that no other line ends after the last one.
         let logger = LAST_LOGGER.lock();
         if logger.is_some_and(|logger| logger != thread::current().id()) {
             return Ok(bytes.len());
         }
-        io::stderr().write(bytes)
+        Stream::Stderr.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Stream::Stderr.flush()
     }
 }
 

@@ -6,16 +6,18 @@
 
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
-    io::Write as _,
     panic::{self, PanicHookInfo},
     process, thread,
 };
+
+use quorate_logging::Stream;
 
 /// Makes a panic anywhere in the process log a line and abort it. Called once, after logging has
 /// started.
 pub fn abort_on_panic() {
     panic::set_hook(Box::new(|info| {
         report(info);
+        quorate_logging::flush();
         // Not exit, which would run destructors while other threads go on: nothing may touch the
         // data.
         process::abort();
@@ -39,14 +41,11 @@ fn report(info: &PanicHookInfo<'_>) {
         let backtrace = backtrace.as_ref().map(tracing::field::display);
         tracing::error!(thread, %location, backtrace, "panic, aborting: {message}");
     } else {
-        // Logging is off, or logging itself panicked. If stderr fails, too, there is nowhere left
-        // to report.
-        let _ = writeln!(
-            std::io::stderr(),
-            "panic in thread {thread} at {location}, aborting: {message}"
-        );
+        // Logging is off, or logging itself panicked.
+        Stream::Stderr
+            .line(&format!("panic in thread {thread} at {location}, aborting: {message}"));
         if let Some(backtrace) = backtrace {
-            let _ = writeln!(std::io::stderr(), "{backtrace}");
+            Stream::Stderr.line(&backtrace.to_string());
         }
     }
 }

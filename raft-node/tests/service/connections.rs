@@ -26,6 +26,7 @@ async fn forgotten_connections_harm_no_other_client() {
         let open = cluster.open_files(0);
         assert!(open < FILES as usize, "{open} files are open");
         let closed = "closed connections that sent no request";
+        cluster.wait_for(0, "logs it", |_| cluster.log(0).matches(closed).count() > n).await;
         assert_eq!(cluster.log(0).matches(closed).count(), n + 1, "a line for each port");
     }
     assert!(cluster.is_running(0));

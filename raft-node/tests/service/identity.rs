@@ -205,7 +205,8 @@ async fn a_first_start_names_the_nodes_that_it_waits_for() {
         loop {
             let (status, said) = cluster.try_get(n, "/readyz").await.unwrap_or_default();
             let there = said.matches("; node ").count() == 1;
-            if there && said.contains(&format!("node 3 at {missing}: ")) {
+            let is_logged = cluster.log(n).contains("no cluster here yet");
+            if there && is_logged && said.contains(&format!("node 3 at {missing}: ")) {
                 assert!(status == 503 && said.contains("refused"), "{said}");
                 break;
             }

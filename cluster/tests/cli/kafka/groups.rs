@@ -185,6 +185,7 @@ fn a_queue_keeps_unread_records_while_a_cursor_is_replaced_as_advised() {
     let mut slow = Member::new(gateway.connect(), "slow");
     assert_eq!(slow.commit(8, &[(0, 0, "")]), Err(UnknownServerError));
 
+    gateway.await_line("has an epoch");
     let log = gateway.process.output().unwrap();
     let hint = command_in(&log, "has an epoch", "\n");
     let commands: Vec<_> = hint.split('`').skip(1).step_by(2).collect();

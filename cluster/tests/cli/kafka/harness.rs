@@ -4,6 +4,7 @@ use std::{
     collections::VecDeque,
     io::{Read as _, Write as _},
     net::TcpStream,
+    time::{Duration, Instant},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -55,6 +56,16 @@ impl Gateway {
             assert!(self.process.is_running(), "{}", self.process.last_lines(10));
             self.process.output().expect("its log").contains("listening for Kafka clients")
         });
+    }
+
+    /// Waits until its log has these words. A line may follow the answer that it explains.
+    #[track_caller]
+    pub fn await_line(&self, words: &str) {
+        let began = Instant::now();
+        while !self.process.output().expect("its log").contains(words) {
+            assert!(began.elapsed() < TIMEOUT, "no {words:?} in {}", self.process.last_lines(10));
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     pub fn connect(&self) -> Connection {

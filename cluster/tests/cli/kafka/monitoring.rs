@@ -149,7 +149,7 @@ fn each_bad_credential_is_named_and_is_replaced_without_a_restart() {
     cluster.ok(&["access", "add", "kafka", "--allow", own]);
     service.wait_until_well(&cluster);
     service.wait(&cluster, "the missing permission for lag", || gateway.lacks_lag("permission"));
-    assert!(service.log().contains("allow it 'view:*'"), "{}", service.log());
+    service.wait(&cluster, "the advice", || service.log().contains("allow it 'view:*'"));
     let credential = ",credential=\"kafka_certificate\"";
     assert!(service.common("credential_expiry_timestamp_seconds", credential) > 0.0);
 

@@ -240,7 +240,7 @@ fn just_after_a_switch_a_member_leaves_at_its_first_attempt() {
         Ok(()) => assert!(consumer.describe().unwrap().members.is_empty()),
         Err(error) => {
             assert!(began.elapsed() >= Duration::from_secs(12), "{error:?} without waiting");
-            assert!(has_printed(&gateway, "a member could not leave the group"));
+            gateway.await_line("a member could not leave the group");
         }
     }
 }

@@ -204,7 +204,7 @@ fn a_client_that_never_reuses_a_connection_works_with_an_epoch_for_each_transact
     assert!(!has_printed(&gateway, advice));
     producer.write(&["out"], "second in its epoch");
     assert_eq!(abort_once(&producer), Err(CoordinatorLoadInProgress));
-    assert!(has_printed(&gateway, advice));
+    gateway.await_line(advice);
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn what_would_block_a_commit_is_refused_before_the_decision() {
     let errors = [OperationNotAttempted, PolicyViolation, UnknownTopicOrPartition, PolicyViolation];
     assert_eq!(results, errors.map(Err));
     assert_eq!(producer.state(), "Empty");
-    assert!(has_printed(&gateway, "can't write to full, because it is full"));
+    gateway.await_line("can't write to full, because it is full");
 
     producer.add(&["keyed", TOPIC]).unwrap();
     assert_eq!(producer.produce("keyed", &["without a key"]), Err(InvalidRecord));
@@ -245,7 +245,7 @@ fn transactions_need_the_option_on_every_gateway() {
     assert!(refused.error_message.unwrap().contains(OPTION));
     let mut producer = Producer::new(plain.connect(), "copier");
     assert_eq!(producer.init(LONG_MS), Err(TransactionalIdAuthorizationFailed));
-    assert!(has_printed(&plain, OPTION));
+    plain.await_line(OPTION);
 
     let gateway = start(&cluster);
     assert_eq!(gateway.connect().call(3, &find).error_code, 0);
@@ -335,7 +335,7 @@ fn a_secured_cluster_with_several_groups_publishes_with_the_producers_permission
 
     let mut producer = Producer::new(connect("billing"), "copier");
     assert_eq!(producer.init(LONG_MS), Err(TransactionalIdAuthorizationFailed));
-    assert!(has_printed(&gateway, "--allow delegate"));
+    gateway.await_line("--allow delegate");
     cluster.ok(&["access", "add", "kafka", "--allow", "delegate"]);
     producer.init(LONG_MS).unwrap();
     assert_eq!(producer.add(&[TOPIC]), Err(TopicAuthorizationFailed));

@@ -93,7 +93,7 @@ fn the_log_has_the_events_of_the_sdk_in_the_format_and_at_the_level_asked_for() 
         gateway.wait(&cluster, "its address", || gateway.log().contains("listening on"));
     }
     let note = "callers without a token are anonymous";
-    assert!(plain.log().lines().any(|line| line == note), "{}", plain.log());
+    plain.wait(&cluster, "the note", || plain.log().lines().any(|line| line == note));
     assert_eq!(quiet.log(), format!("listening on http://{}\n", quiet.clients));
 
     cluster.kill_node(1);

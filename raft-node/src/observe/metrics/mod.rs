@@ -132,6 +132,7 @@ impl Metrics {
             scrape.push(name, labels, value);
         }
         node.collect(&mut scrape);
+        scrape.set(Name::LogLinesDropped, &[], quorate_logging::dropped_lines());
         ProcessSample::take().collect(&mut scrape);
         scrape.set(Name::Build, &[&env!("CARGO_PKG_VERSION")], Value::Info);
         scrape.into_text()

@@ -315,6 +315,8 @@ table! {
         "Bytes of snapshot files received from other nodes and written";
     StateStore: Gauge "quorate_state_store" Bytes ["group" "kind"]
         "Space used by the state; kind is disk or memtable (memory)";
+    LogLinesDropped: Counter "quorate_log_lines_dropped" None []
+        "Lines of the node's log that were lost, because stderr was not read in time or was closed";
     ProcessCpu: Counter "process_cpu" Seconds []
         "CPU time of this process, user and system";
     ProcessMemory: Gauge "process_resident_memory" Bytes []

@@ -15,6 +15,8 @@ pub mod units;
 use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
+use quorate_logging::Stream;
+pub use quorate_logging::flush;
 use serde::Serialize;
 use tracing::Level;
 
@@ -97,8 +99,7 @@ impl Output {
     /// # Errors
     /// As [`Output::print`].
     pub fn bytes(self, bytes: &[u8]) -> Result<(), Failure> {
-        let mut out = io::stdout().lock();
-        out.write_all(bytes).and_then(|()| out.flush()).map_err(|e| stdout_failed(&e))
+        Stream::Stdout.write_all(bytes).map_err(|e| stdout_failed(&e))
     }
 
     /// Writes `value` as one indented JSON document.
@@ -182,7 +183,7 @@ fn log(level: Level, line: &str) {
 
 /// Writes a line to stderr. If stderr is gone, there is no other place to report that.
 fn note(line: &str) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+    Stream::Stderr.line(line);
 }
 
 /// JSON text. `value` must be one of our own output structures, whose serialization can't fail.

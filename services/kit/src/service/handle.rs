@@ -135,6 +135,8 @@ impl Service {
     pub(super) fn publish(&self) {
         let name = self.kind().name();
         self.metrics().series(table::READY, &[name]).set(self.is_ready().into());
+        let dropped = self.metrics().series(table::LINES_DROPPED, &[name]);
+        dropped.set_total(quorate_logging::dropped_lines());
         let causes = self.causes();
         for cause in Cause::ALL {
             let problem = self.metrics().series(table::PROBLEM, &[name, cause.name()]);

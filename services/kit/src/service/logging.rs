@@ -4,9 +4,18 @@
 //! [`Output`](crate::output::Output), and keep their plain form unless `--log-format json` is given.
 //! The events of the SDK and of other libraries come from `tracing`, with a time and a level.
 
-use std::{collections::HashMap, fmt::Debug, io, sync::OnceLock, time::Instant};
+use std::{
+    backtrace::{Backtrace, BacktraceStatus},
+    collections::HashMap,
+    fmt::Debug,
+    panic,
+    sync::OnceLock,
+    thread,
+    time::Instant,
+};
 
 use parking_lot::Mutex;
+use quorate_logging::Stream;
 use tracing::{
     Event, Level, Subscriber,
     callsite::Identifier,
@@ -38,7 +47,7 @@ pub(super) fn start(args: &ServiceArgs, output: Output) -> Result<(), Failure> {
     // Programs that ask for JSON may parse each line of stderr.
     let is_json = args.log_format.map_or(output.is_json(), |format| format == LogFormat::Json);
     // A failed write to stderr would be reported on stderr, and that panics.
-    let lines = fmt::layer().with_writer(io::stderr).log_internal_errors(false);
+    let lines = fmt::layer().with_writer(|| Stream::Stderr).log_internal_errors(false);
     let lines = match is_json {
         true => lines.json().flatten_event(true).with_span_list(false).boxed(),
         false => lines.with_ansi(output.color_stderr).boxed(),
@@ -47,6 +56,27 @@ pub(super) fn start(args: &ServiceArgs, output: Output) -> Result<(), Failure> {
         tracing_subscriber::registry().with(lines).with(WithoutRepeats::default()).with(filter);
     subscriber.try_init().map_err(|why| Failure::refused(format!("can't start logging: {why}")))?;
     OWN_FORMAT.get_or_init(|| args.log_format.unwrap_or(LogFormat::Text));
+    Ok(())
+}
+
+/// Keeps the process from waiting for the readers of its output.
+pub(super) fn start_queues() -> Result<(), Failure> {
+    for stream in [Stream::Stderr, Stream::Stdout] {
+        let started = stream.start_queue();
+        started.map_err(|why| Failure::refused(format!("can't start logging: {why}")))?;
+    }
+    // The default hook writes to stderr directly.
+    panic::set_hook(Box::new(|info| {
+        let thread = thread::current();
+        let mut text = format!("thread '{}' {info}", thread.name().unwrap_or("<unnamed>"));
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            text += &format!("\n{backtrace}");
+        }
+        Stream::Stderr.line(&text);
+        // The panic may end the process.
+        quorate_logging::flush();
+    }));
     Ok(())
 }
 

@@ -86,6 +86,12 @@ impl Series {
         self.0.value.store(value.to_bits(), Ordering::Relaxed);
     }
 
+    /// Sets a counter whose events are counted elsewhere.
+    pub(super) fn set_total(&self, total: u64) {
+        assert_eq!(self.0.kind, MetricKind::Counter, "only a counter has a total");
+        self.0.value.store((total as f64).to_bits(), Ordering::Relaxed);
+    }
+
     /// Counts a duration in a histogram.
     ///
     /// # Panics

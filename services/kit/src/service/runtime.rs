@@ -49,6 +49,7 @@ impl Runtime {
         output: Output,
     ) -> Result<Self, Failure> {
         logging::start(args, output)?;
+        logging::start_queues()?;
         let runtime = Self::new(output, args.metrics.is_some());
         let cannot_handle = |why| Failure::refused(format!("can't handle signals: {why}"));
         // Tokio never removes a handler. Files are read again anyway, so there is nothing to do.

@@ -77,4 +77,6 @@ metrics! {
         "Open connections from a gateway's clients";
     LINES_SUPPRESSED: Counter "quorate_service_log_lines_suppressed_total" ["service"]
         "Lines about clients that were left out of the log, because they repeated or were too many";
+    LINES_DROPPED: Counter "quorate_service_log_lines_dropped_total" ["service"]
+        "Lines that the process has lost, because its stderr or stdout was not read in time or was closed";
 }

@@ -149,7 +149,7 @@ fn a_partition_changes_hands_once_although_the_coordinator_dies_in_between() {
     assert_eq!(tool.delete_offset(0), Err(GroupSubscribedToTopic));
     assert_eq!(tool.delete(2), Err(NonEmptyGroup));
     assert_eq!(tool.join(9, SUBSCRIPTION).err(), Some(InconsistentGroupProtocol));
-    assert!(second.process.output().unwrap().contains("only an empty group changes"));
+    second.await_line("only an empty group changes");
 
     for consumer in [&mut old, &mut new] {
         consumer.member.generation = -1;

@@ -10,7 +10,7 @@ use kafka_protocol::{
 use super::{
     client::Producer,
     faults::{commit_half, unblock},
-    has_printed, start, values,
+    start, values,
 };
 use crate::{
     cluster::Cluster,
@@ -126,7 +126,7 @@ fn a_rebalance_aborts_the_open_transaction_of_a_member_that_has_left() {
     assert_eq!(stable(&mut new, 0), Ok(-1));
     assert_eq!(producer.commit(), Err(ProducerFenced));
     assert_eq!(values(&cluster, "out"), "");
-    assert!(has_printed(&gateway, "its member has left"));
+    gateway.await_line("its member has left");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_rebalance_aborts_a_transaction_that_outlasts_the_rebalance_timeout() {
         member.sync(5, b"all").is_ok()
     });
     assert_eq!(producer.commit(), Err(ProducerFenced));
-    assert!(has_printed(&gateway, "it has outlasted the rebalance timeout"));
+    gateway.await_line("it has outlasted the rebalance timeout");
 }
 
 #[test]
