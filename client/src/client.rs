@@ -22,6 +22,7 @@ use crate::{
     sites::{Site, Sites, Sorting},
     table,
     transport::{Endpoint, Transport},
+    trunk::Trunks,
     waiting::{Listener, Waiting},
 };
 
@@ -39,7 +40,9 @@ pub(crate) struct Shared {
     pub(crate) ending_producers: watch::Sender<usize>,
     /// For writes to tables.
     pub(crate) writers: table::Writers,
-    pub(crate) table_lanes: table::Lanes,
+    /// Each write to a table has a clone while it is in flight.
+    pub(crate) table_writes: Arc<()>,
+    pub(crate) trunks: Trunks,
     pub(crate) tails: SharedTails,
     /// If the cluster has a table, all its nodes know about tables.
     pub(crate) has_seen_table: AtomicBool,
@@ -57,7 +60,8 @@ impl Shared {
             on_waiting,
             ending_producers: watch::Sender::new(0),
             writers: table::Writers::default(),
-            table_lanes: table::Lanes::default(),
+            table_writes: Arc::default(),
+            trunks: Trunks::default(),
             tails: SharedTails::default(),
             has_seen_table: AtomicBool::new(false),
         }

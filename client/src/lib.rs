@@ -97,6 +97,7 @@
 //! | `logs`, `retention`, `append`, `admin`, `access` | single calls |
 //! | `producer` | appending in order and exactly once, with many batches in flight |
 //! | `pipe` | single attempts in order, for programs that relay the batches of other producers |
+//! | `trunk` | the append stream to a node and group that topic producers, table writes and pipes share |
 //! | `outbox` | staging on the local disk, and delivering later |
 //! | `stored`, `read_progress`, `feed` | what reads and tails share: batches, the next offset, the stream |
 //! | `reader`, `tailer`, `shared_tails` | reading to the end; following; many tails on one stream |
@@ -156,6 +157,7 @@ pub mod table;
 mod tailer;
 pub mod topic;
 mod transport;
+mod trunk;
 mod waiting;
 
 pub use access::{

@@ -224,6 +224,7 @@ impl Client {
         let header = present(answer.header, "header")?;
         self.learn(name, &endpoint, &header);
         self.learn_level(name, consistency, &header);
+        self.shared.routing_of(&endpoint).learn_group(name, header.group);
         Ok((present(answer.log, "log")?, header))
     }
 
@@ -347,7 +348,9 @@ impl Client {
     /// Remembers that this node accepted a write, so it leads.
     pub(crate) fn confirm(&self, log: &str, endpoint: &crate::Endpoint, stamp: Option<&Stamp>) {
         if let Some(stamp) = stamp {
-            self.shared.routing_of(endpoint).confirm(log, endpoint, stamp.term);
+            let routing = self.shared.routing_of(endpoint);
+            routing.confirm(log, endpoint, stamp.term);
+            routing.learn_group(log, stamp.group);
         }
     }
 

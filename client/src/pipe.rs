@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 
 use crate::{
     CountingOptions,
-    append::Appended,
+    append::{AckLevel, Appended},
     batch::Batch,
     call::Call,
     client::Client,
@@ -20,6 +20,7 @@ use crate::{
     retry::{self, Hints, Safety},
     runtime,
     transport::Endpoint,
+    trunk::Scope,
 };
 
 /// As long as a node waits for a quorum. A stream on which the node is silent breaks much earlier.
@@ -35,13 +36,17 @@ const SHORT_PAUSES: u32 = 8;
 
 /// The way to the leader of a log; from [`Client::append_pipe`].
 ///
-/// A pipe has no task, stream or buffer: all pipes of a client share one stream to each node. It never retries. Use
-/// a [`Producer`](crate::Producer) unless the sequences come from somewhere else.
+/// A pipe has no task, stream or buffer: all pipes of a client share one stream for each node and group. It never
+/// retries. Use a [`Producer`](crate::Producer) unless the sequences come from somewhere else.
 #[derive(Debug)]
 pub struct AppendPipe {
     client: Arc<Client>,
     log: Arc<str>,
     endpoint: Endpoint,
+    /// It changes only while no attempt is unanswered, because two streams keep no common order.
+    scope: Scope,
+    /// Each unanswered attempt has a clone.
+    unanswered: Arc<()>,
     /// Failures since the last success.
     failures: u32,
     hints: Hints,
@@ -62,10 +67,13 @@ impl Client {
     /// Returns a pipe to the node that this client takes for the leader of `log`.
     #[must_use]
     pub fn append_pipe(&self, log: &str) -> AppendPipe {
+        let endpoint = self.writer(log);
         AppendPipe {
             client: Arc::new(self.clone()),
             log: log.into(),
-            endpoint: self.writer(log),
+            scope: scope_of(self, log, &endpoint),
+            unanswered: Arc::default(),
+            endpoint,
             failures: 0,
             hints: Hints::default(),
         }
@@ -89,20 +97,14 @@ impl AppendPipe {
             return AppendAttempt(Box::pin(std::future::ready(Err(error))));
         }
         let request = self.client.counting_request(&self.log, batch, options);
-        let (shared, to) = (&self.client.shared, &self.endpoint);
-        let (in_flight, _) = shared.table_lanes.enter(to.as_str());
-        let answer = shared.table_lanes.append(
-            shared.transport_to(to),
-            to,
-            to.as_str(),
-            request,
-            ANSWER_TIMEOUT,
-        );
+        let attempt = self.client.shared.send_on_trunk(&to, self.scope.clone(), request);
+        let unanswered = self.unanswered.clone();
         let client = self.client.clone();
         let log = self.log.clone();
         AppendAttempt(Box::pin(async move {
-            let _in_flight = in_flight;
-            Appended::from_wire(answer.await.map_err(|error| review(&client, &log, error))?)
+            let answer = attempt.answer(&log, ANSWER_TIMEOUT).await;
+            drop(unanswered);
+            Appended::from_wire(answer.map_err(|error| review(&client, &log, error))?)
         }))
     }
 
@@ -110,6 +112,7 @@ impl AppendPipe {
     pub fn confirm(&mut self, appended: &Appended) {
         self.failures = 0;
         self.client.confirm(&self.log, &self.endpoint, appended.stamp.as_ref());
+        self.update_scope();
     }
 
     /// Turns to the node at which a retry after `error` has the best chance, and returns how long to pause first.
@@ -129,7 +132,23 @@ impl AppendPipe {
         if let Err(error) = self.client.steer(&append_to(&self.log), &mut self.endpoint) {
             tracing::debug!(%error, "a pipe has no site to turn to; its next attempt reports that");
         }
+        self.update_scope();
         pause
+    }
+
+    fn update_scope(&mut self) {
+        if Arc::strong_count(&self.unanswered) == 1 {
+            self.scope = scope_of(&self.client, &self.log, &self.endpoint);
+        }
+    }
+}
+
+/// Answers keep their order, so an append that waits for copies would delay the group's other logs.
+fn scope_of(client: &Client, log: &str, at: &Endpoint) -> Scope {
+    if client.acknowledgement() == AckLevel::Quorum {
+        client.shared.scope_of(log, at)
+    } else {
+        Scope::Log(log.into())
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
 /// limits what wrong hints can do.
 const MAX_LEARNED: usize = 256;
 
-/// Maximum number of logs whose leader and level are remembered. When there are more, the client forgets all and
+/// Maximum number of logs whose leader, group and level are remembered. When there are more, the client forgets all and
 /// learns them again, which costs one redirect for each log.
 const MAX_LEADERS: usize = 65_536;
 
@@ -39,6 +39,8 @@ struct State {
     /// The logs' own levels, as seen in answers. Only the choice of a replica depends on them, so a
     /// wrong one costs no more than a detour.
     levels: HashMap<String, Level>,
+    /// The logs' groups, as seen in answers. Only the choice of a trunk depends on them.
+    groups: HashMap<String, u32>,
     /// The nodes that have a log, if a read of it was relayed. One that has lost it relays again, and names the new ones.
     holders: HashMap<String, Vec<Endpoint>>,
     /// The leader of the log that was written last: the best guess for a log without a known
@@ -133,6 +135,27 @@ impl Routing {
             state.levels.clear();
         }
         state.levels.insert(log.to_owned(), level);
+    }
+
+    /// The log's group, if it is known.
+    pub(crate) fn group(&self, log: &str) -> Option<u32> {
+        self.state().groups.get(log).copied()
+    }
+
+    pub(crate) fn learn_group(&self, log: &str, group: u32) {
+        let mut state = self.state();
+        if let Some(known) = state.groups.get_mut(log) {
+            *known = group;
+            return;
+        }
+        if state.groups.len() >= MAX_LEADERS {
+            state.groups.clear();
+        }
+        state.groups.insert(log.to_owned(), group);
+    }
+
+    pub(crate) fn forget_group(&self, log: &str) {
+        self.state().groups.remove(log);
     }
 
     /// Remembers the nodes that a relay has named for `log`.

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
-    Failure, MAX_BATCHES_IN_FLIGHT, Producer, Shared, Sharing,
+    Failure, MAX_BATCHES_IN_FLIGHT, Producer, Shared,
     driver::{Driver, MAX_AGE},
     window::Window,
 };
@@ -38,7 +38,7 @@ pub struct ProducerBuilder {
     max_batches: usize,
     target_batch_bytes: usize,
     delivery_timeout: Option<Duration>,
-    sharing: Option<Sharing>,
+    trunk_group: Option<u32>,
 }
 
 impl Client {
@@ -68,7 +68,7 @@ impl Client {
             max_batches: MAX_BATCHES_IN_FLIGHT,
             target_batch_bytes: 512 * 1024,
             delivery_timeout: Some(Duration::from_secs(120)),
-            sharing: None,
+            trunk_group: None,
         }
     }
 }
@@ -136,9 +136,9 @@ impl ProducerBuilder {
         self.open_boxed().await
     }
 
-    /// Shares streams with the other producers that have the same trunks.
-    pub(crate) fn sharing(self, sharing: Sharing) -> Self {
-        Self { sharing: Some(sharing), ..self }
+    /// Sends on the client's trunk for the log's group, instead of a stream of its own.
+    pub(crate) fn on_trunk(self, group: u32) -> Self {
+        Self { trunk_group: Some(group), ..self }
     }
 
     fn open_boxed(self) -> BoxFuture<'static, Result<Producer>> {
@@ -191,7 +191,7 @@ impl ProducerBuilder {
                     ..AppendOptions::default()
                 },
                 delivery_timeout: self.delivery_timeout.unwrap_or(MAX_AGE).min(MAX_AGE),
-                sharing: self.sharing,
+                trunk_group: self.trunk_group,
                 window: Window::new(self.next_sequence, self.max_batches, self.target_batch_bytes),
                 commands,
                 acknowledged: shared.acknowledged.clone(),

@@ -128,10 +128,8 @@ impl Driver {
         // caused by another log on the trunk, if a split has moved it to a group without a quorum.
         let may_share =
             self.client.acknowledgement() == AckLevel::Quorum && connection.silences == 0;
-        connection.link = match self.sharing.as_ref().filter(|_| may_share) {
-            Some(sharing) => {
-                Link::Shared(sharing.join(&connection.endpoint, || self.new_stream(connection)))
-            }
+        connection.link = match self.trunk_group.filter(|_| may_share) {
+            Some(group) => Link::Shared(self.client.shared.branch(&connection.endpoint, group)),
             None => {
                 let (sender, opening) = self.new_stream(connection);
                 Link::Opening(sender, opening)
@@ -163,7 +161,7 @@ impl Driver {
                 connection.link = Link::Open(requests, answers);
                 Ok(())
             }
-            Event::Opened(Err(error)) => {
+            Event::Opened(Err(error)) | Event::TrunkEnded(error) => {
                 let delivered = error.effect() != Effect::None;
                 self.lost(connection, error, delivered)
             }
@@ -191,8 +189,8 @@ impl Driver {
             Some(Answer::Ok(mut ok)) => {
                 let durable_on = std::mem::take(&mut ok.durable_on);
                 let term = ok.stamp.map(|stamp| stamp.term);
-                if let (Some(sharing), Some(stamp)) = (&mut self.sharing, ok.stamp) {
-                    sharing.group = stamp.group;
+                if let (Some(group), Some(stamp)) = (&mut self.trunk_group, ok.stamp) {
+                    *group = stamp.group;
                 }
                 let acknowledged = Appended::from_wire(ok)
                     .and_then(|ok| self.window.acknowledge(answer.tag, &ok, &durable_on));
@@ -261,10 +259,9 @@ impl Driver {
     fn lost(&mut self, connection: &mut Connection, error: Error, delivered: bool) -> Result<()> {
         tracing::debug!(log = self.log, endpoint = %connection.endpoint, %error, "an append stream broke");
         self.window.disconnected(delivered);
-        // The cause may be the stream or its token, unless the node has only refused this log.
-        let is_about_log = error.is_from_node() && error.kind() != ErrorKind::NotAuthenticated;
+        // The cause may be the stream, unless the node has refused this log.
         if let Link::Shared(branch) = &connection.link
-            && !is_about_log
+            && !error.is_from_node()
         {
             branch.retire();
         }

@@ -8,7 +8,7 @@ use std::{
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    Failure, Sharing,
+    Failure,
     connection::Connection,
     link::{Event, Link},
     window::{self, Submission, Window},
@@ -54,7 +54,8 @@ pub(super) struct Driver {
     /// Epoch and incarnation. The producer's sequence is added for each batch.
     pub(super) options: AppendOptions,
     pub(super) delivery_timeout: Duration,
-    pub(super) sharing: Option<Sharing>,
+    /// The log's group as last reported, if the producer may use its trunk.
+    pub(super) trunk_group: Option<u32>,
     pub(super) window: Window,
     pub(super) commands: mpsc::UnboundedReceiver<Command>,
     pub(super) acknowledged: Arc<AtomicU64>,

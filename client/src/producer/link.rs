@@ -4,14 +4,14 @@ use futures::{StreamExt, future::BoxFuture};
 use quorate_proto::v1 as wire;
 use tokio::sync::mpsc;
 
-use super::trunk::Branch;
 use crate::{
     append::{AckLevel, AppendOptions},
     batch::Batch,
-    errors::Result,
+    errors::{Error, Result},
     position::ProducerId,
     runtime::{self, Instant},
     transport::Answers,
+    trunk::{self, Branch},
 };
 
 /// The stream to the leader.
@@ -37,6 +37,8 @@ pub(super) enum Event {
     Opened(Result<Answers<wire::AppendStreamResponse>>),
     /// `None` if the node ended the stream.
     Answer(Option<Result<wire::AppendStreamResponse>>),
+    /// The error's effect is that of all unanswered requests.
+    TrunkEnded(Error),
 }
 
 impl Link {
@@ -63,7 +65,10 @@ impl Link {
             }
             Self::Opening(_, opening) => Event::Opened(opening.await),
             Self::Open(_, answers) => Event::Answer(answers.next().await),
-            Self::Shared(branch) => branch.event().await,
+            Self::Shared(branch) => match branch.event().await {
+                trunk::Event::Answer(answer) => Event::Answer(Some(Ok(answer))),
+                trunk::Event::Ended { error, .. } => Event::TrunkEnded(error),
+            },
         }
     }
 }

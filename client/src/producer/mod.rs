@@ -4,7 +4,6 @@
 //! - `driver`: the task behind a producer
 //! - `window` (no I/O): the unanswered appends, how they are combined, and what refusals mean
 //! - `connection`: what the task sends, and how it handles answers and failures; `link`: the stream
-//! - `trunk`: a stream that the producers of a topic's partitions share
 //! - `ticket`: the future results of appends
 //! - `done`: ending producers, so that logs forget them
 //! - `shared`: [`Client::append`], where all callers share one producer for each log
@@ -16,7 +15,6 @@ mod driver;
 mod link;
 mod shared;
 mod ticket;
-mod trunk;
 mod window;
 
 use std::sync::{
@@ -29,7 +27,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 pub use builder::ProducerBuilder;
 pub(crate) use shared::SharedProducers;
 pub use ticket::{AppendTicket, ReceiptTicket};
-pub(crate) use trunk::{Sharing, Trunks};
 
 use crate::{
     append::{Appended, IntoBatch, Receipt},

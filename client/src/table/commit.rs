@@ -177,10 +177,12 @@ impl Client {
             let ack = self.acknowledgement();
             let request =
                 wire::AppendRequest { part: Some(part), ack: ack.to_wire(), ..Default::default() };
-            let (lanes, log) = (&self.shared.table_lanes, log.as_str());
+            let log = log.as_str();
             // Answers on a stream keep their order, so a write that waits for copies would delay others.
             let may_share = ack == AckLevel::Quorum && self.pinned().is_none();
-            let (_in_flight, concurrent) = lanes.enter(log);
+            // A solitary write is a call, which leaves no stream open.
+            let concurrent = Arc::strong_count(&self.shared.table_writes) > 1;
+            let _in_flight = self.shared.table_writes.clone();
             let call = Call { producer: true, ..Call::write("Append", log, Safety::Repeatable) };
             let first = AtomicBool::new(true);
             let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
@@ -188,13 +190,13 @@ impl Client {
                 let first = first.swap(false, Ordering::Relaxed);
                 let request = request.clone();
                 async move {
-                    count_copy(
-                        copies,
-                        match first && may_share && concurrent {
-                            true => lanes.append(&transport, &to, log, request, timeout).await,
-                            false => transport.append(&to, request, timeout).await,
-                        },
-                    )
+                    let result = if first && may_share && concurrent {
+                        let scope = self.shared.scope_of(log, &to);
+                        self.shared.send_on_trunk(&to, scope, request).answer(log, timeout).await
+                    } else {
+                        transport.append(&to, request, timeout).await
+                    };
+                    count_copy(copies, result)
                 }
             };
             let (answer, endpoint) = self.call_unboxed(call, attempt).await?;

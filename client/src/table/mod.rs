@@ -28,8 +28,7 @@
 //! | keep a copy up to date | [`Table::follow`] |
 //! | read from memory, with a proven age | [`Table::cached`] |
 //!
-//! In the source, `writers` has the producer ids that make writes safe to repeat, and `lane` the
-//! stream that concurrent writes share.
+//! In the source, `writers` has the producer ids that make writes safe to repeat.
 
 mod cache;
 mod commit;
@@ -37,7 +36,6 @@ mod create;
 mod expiry;
 mod follow;
 mod get;
-mod lane;
 mod prefix;
 mod row;
 mod scan;
@@ -50,7 +48,6 @@ pub use cache::Cache;
 pub use create::{TableLimits, TableOptions};
 pub use follow::{Follow, FollowEvent, Follower};
 pub use get::{Found, FoundMany};
-pub(crate) use lane::Lanes;
 pub use prefix::DeletedRows;
 pub use quorate_proto::v1::TableInfo;
 pub use row::{KeyFilter, Row};

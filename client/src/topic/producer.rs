@@ -11,10 +11,7 @@ use tokio::sync::OnceCell;
 use super::{REFRESH_INTERVAL, Topic, TopicError, partition_for};
 use crate::{
     AppendTicket, Batch, BatchBuilder, Client, Effect, Error, ErrorKind, IntoBatch, Producer,
-    Record, Result,
-    batch::Records,
-    producer::{Sharing, Trunks},
-    runtime,
+    Record, Result, batch::Records, runtime,
 };
 
 /// The bytes in flight are divided among the partitions, within these limits for each.
@@ -82,7 +79,6 @@ struct State {
 pub struct TopicProducer {
     client: Client,
     state: Arc<Mutex<State>>,
-    trunks: Trunks,
 }
 
 impl Client {
@@ -97,7 +93,7 @@ impl Client {
         let state = State { topic, producers: BTreeMap::new(), turn, closed: false };
         let state = Arc::new(Mutex::new(state));
         runtime::spawn(follow_growth(self.detached(), Arc::downgrade(&state)));
-        Ok(TopicProducer { client: self.clone(), state, trunks: Trunks::default() })
+        Ok(TopicProducer { client: self.clone(), state })
     }
 }
 
@@ -182,8 +178,7 @@ impl TopicProducer {
             let producer = self.client.producer(&log.name).incarnation(log.incarnation);
             let producer =
                 producer.max_bytes_in_flight(share.clamp(MIN_PARTITION_BYTES, MAX_PARTITION_BYTES));
-            let sharing = Sharing { trunks: self.trunks.clone(), group: log.group };
-            producer.sharing(sharing).open().await
+            producer.on_trunk(log.group).open().await
         };
         let producer = cell.get_or_try_init(open).await?;
         if lock(&self.state).closed {

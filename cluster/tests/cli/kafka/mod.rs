@@ -6,7 +6,7 @@ pub mod groups;
 pub mod harness;
 mod ids;
 pub mod monitoring;
-mod produce;
+pub mod produce;
 mod security;
 mod sites;
 mod status_page;

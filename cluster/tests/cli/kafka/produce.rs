@@ -25,7 +25,7 @@ const DAY: i64 = 24 << 43;
 
 /// A producer's id and epoch, and the sequence of a batch.
 type Numbered = (i64, i16, i32);
-const NO_ID: Numbered = (-1, -1, -1);
+pub const NO_ID: Numbered = (-1, -1, -1);
 
 fn records((producer_id, producer_epoch, first): Numbered, values: &[&str]) -> Vec<Record> {
     let record = |(value, n): (&&str, i32)| Record {
@@ -58,7 +58,7 @@ fn request_of(log: &str, records: &[Record]) -> ProduceRequest {
     ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![data])
 }
 
-pub(super) fn request(log: &str, numbered: Numbered, values: &[&str]) -> ProduceRequest {
+pub fn request(log: &str, numbered: Numbered, values: &[&str]) -> ProduceRequest {
     request_of(log, &records(numbered, values))
 }
 
@@ -80,7 +80,7 @@ impl Connection {
     }
 
     #[track_caller]
-    pub(super) fn append(
+    pub fn append(
         &mut self,
         log: &str,
         numbered: Numbered,

@@ -1,5 +1,7 @@
 //! Kafka gateways without the group that keeps their leases, or a partition.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::{
     ResponseError::{CoordinatorNotAvailable, NotLeaderOrFollower},
     messages::{
@@ -14,6 +16,7 @@ use crate::{
         groups::client::{Member, SUBSCRIPTION, TOPIC},
         harness::{Connection, Gateway, text, topic},
         monitoring::Scraped,
+        produce::{self, NO_ID},
     },
     placement_services::group_of,
 };
@@ -107,4 +110,24 @@ fn lag_keeps_the_missing_partitions_and_follows_the_others() {
     cluster
         .wait("more lag", |_| gateway.lacks_lag("unavailable") && gateway.lag() == ["billing 3"]);
     cluster.wait("readiness", |_| gateway.service.get("/readyz").0 == 200);
+}
+
+#[test]
+fn a_batch_that_waits_for_a_quorum_delays_no_producer_of_another_group() {
+    let cluster = with_logs();
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.wait("one leader for all", |c| c.quorate(&["member", "lead", "3"]).status.success());
+    let mut stuck = gateway.connect();
+    let mut healthy = gateway.connect();
+    stuck.append("yonder", NO_ID, &["first"]).unwrap();
+    healthy.append("here", NO_ID, &["first"]).unwrap();
+
+    (4..=5).for_each(|node| cluster.pause_node(node));
+    stuck.send(9, &produce::request("yonder", NO_ID, &["waits"]));
+    for offset in 2..20 {
+        let began = Instant::now();
+        assert_eq!(healthy.append("here", NO_ID, &["passes"]), Ok(offset));
+        // The stream with the waiting batch breaks after 5 s.
+        assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+    }
 }

@@ -1,7 +1,7 @@
 //! The task that drives all windows of a connection.
 //!
-//! It gets the batches of a request together, and sends them without yielding. The SDK has one stream to each node, so
-//! they leave in one write, and the leader proposes those of a group as one Raft entry. Each is still an append with an
+//! It gets the batches of a request together, and sends them without yielding. The SDK has one stream for each node
+//! and group, so those of a group leave in one write, and become one Raft entry. Each is still an append with an
 //! outcome of its own. A lane exists only while its window has batches, so an idle partition costs nothing.
 
 use std::{
