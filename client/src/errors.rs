@@ -7,6 +7,8 @@
 
 mod from_wire;
 mod kind;
+mod reason;
+mod released;
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
@@ -15,6 +17,8 @@ use quorate_proto::{refusals::Refusal, v1 as wire};
 
 pub use kind::ErrorKind;
 pub use quorate_proto::v1::{ArchiveFailure, Stamp};
+pub use reason::ErrorReason;
+pub(crate) use released::of_older_node;
 
 use crate::waiting::says_no_leader;
 
@@ -65,6 +69,7 @@ impl Leader {
 #[derive(Clone, Debug)]
 struct Inner {
     kind: ErrorKind,
+    reason: Option<ErrorReason>,
     retryable: bool,
     effect: Effect,
     message: String,
@@ -122,6 +127,7 @@ impl Error {
     ) -> Self {
         Self(Box::new(Inner {
             kind,
+            reason: None,
             retryable,
             effect,
             message: message.into(),
@@ -191,6 +197,12 @@ impl Error {
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
+    }
+
+    /// Returns what exactly has caused the error, where its kind has several causes.
+    #[must_use]
+    pub fn reason(&self) -> Option<&ErrorReason> {
+        self.0.reason.as_ref()
     }
 
     /// Returns whether the same call may succeed later or at another node. Look at [`Self::effect`]
@@ -375,6 +387,19 @@ impl Error {
 
     pub(crate) fn with_effect(mut self, effect: Effect) -> Self {
         self.0.effect = effect;
+        self
+    }
+
+    pub(crate) fn with_reason(mut self, reason: Option<ErrorReason>) -> Self {
+        self.0.reason = reason;
+        self
+    }
+
+    /// The same error, with a wider rule in place of the missing one.
+    pub(crate) fn with_missing_rule(mut self, wider: String) -> Self {
+        if let Some(ErrorReason::MissingRule { rule, .. }) = &mut self.0.reason {
+            *rule = wider;
+        }
         self
     }
 

@@ -41,8 +41,13 @@ fn a_detail_says_everything() {
         header: Some(wire::ReadHeader { served_by: 8, age_ms: Some(9), ..Default::default() }),
         key: Some("k".into()),
         key_offset: Some(10),
+        reason: wire::ErrorReason::MissingLog.into(),
+        principal: String::new(),
+        rule: String::new(),
+        log: "l".to_owned(),
     };
     let error = Error::from_status(&packed(&detail, DETAIL_TYPE), true).at("http://a");
+    assert_eq!(error.reason(), Some(&super::ErrorReason::MissingLog("l".to_owned())));
     assert_eq!(error.kind(), ErrorKind::NotLeader);
     assert!(error.is_retryable());
     assert_eq!(error.effect(), Effect::None);

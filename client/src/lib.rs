@@ -188,7 +188,7 @@ pub use cursors::{
     CursorPlace, Handed, Missed,
 };
 pub use dead_letter::DeadLetter;
-pub use errors::{ArchiveFailure, Effect, Error, ErrorKind, Leader, Result, Stamp};
+pub use errors::{ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Leader, Result, Stamp};
 pub use hedge::Hedging;
 pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Trimmed};
 #[cfg(feature = "planted")]

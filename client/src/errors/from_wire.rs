@@ -6,7 +6,10 @@ use prost::Message;
 use quorate_proto::{cluster::WRONG_CLUSTER, v1 as wire};
 use tonic::{Code, Status};
 
-use super::{ArchiveFailure, Effect, Error, ErrorKind, Inner, Leader};
+use super::{
+    ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Inner, Leader,
+    released::archive_failure_in,
+};
 
 /// Type URL of the detail inside `google.rpc.Status`.
 pub(super) const DETAIL_TYPE: &str = "type.googleapis.com/quorate.v1.ErrorDetail";
@@ -22,8 +25,10 @@ impl Error {
             .and_then(ErrorKind::from_wire)
             .unwrap_or(ErrorKind::Internal);
         let archive_failure = archive_failure(&detail);
+        let reason = ErrorReason::from_wire(&detail);
         Self(Box::new(Inner {
             archive_failure,
+            reason,
             leader: detail.leader.and_then(Leader::from_wire),
             retry_after: Duration::from_millis(detail.retry_after_ms),
             limit: (!detail.limit.is_empty()).then_some((detail.limit, detail.limit_value)),
@@ -92,22 +97,6 @@ fn archive_failure(detail: &wire::ErrorDetail) -> Option<ArchiveFailure> {
         // A newer release may tell more causes apart.
         Err(_) => Some(ArchiveFailure::Unreadable),
     }
-}
-
-/// Nodes of release 0.8.0 don't set the field, so their four messages are recognised.
-fn archive_failure_in(message: &str) -> Option<ArchiveFailure> {
-    let Some(cause) = message.strip_prefix("these records are only in the archive, ") else {
-        let lacks_url = message
-            .ends_with("archive.url. Set it on every node, or turn the log's archive reads off");
-        return lacks_url.then_some(ArchiveFailure::NotConfigured);
-    };
-    Some(if cause.starts_with("which is damaged") {
-        ArchiveFailure::Damaged
-    } else if cause.starts_with("which did not deliver") {
-        ArchiveFailure::Slow
-    } else {
-        ArchiveFailure::Unreadable
-    })
 }
 
 fn detail_of(status: &Status) -> Option<wire::ErrorDetail> {

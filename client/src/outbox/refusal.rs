@@ -4,9 +4,8 @@ use quorate_proto::v1::LogInfo;
 
 use super::aside::AsideRecord;
 use crate::{
-    Error, ErrorKind,
+    Error, ErrorKind, ErrorReason,
     batch::{Batch, Records},
-    table::MAX_TABLE_KEY_BYTES,
 };
 
 /// Whether the log might accept other records, or fewer.
@@ -29,14 +28,18 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Why this log will never accept a batch of one record.
+    /// Why this log will never accept a batch of one record. Only the node knows which keys a table
+    /// accepts, so a key counts if it has the defect that the refusal names.
     fn defect(&self, batch: &Batch) -> Option<&'static str> {
         let record = Records::of(batch.bytes().clone()).next_wire()?.ok()?;
-        let key_bytes = record.key.map_or(0, |key| key.len());
-        match self.log.table {
-            Some(_) if key_bytes == 0 => Some("a table needs a key"),
-            Some(_) if key_bytes > MAX_TABLE_KEY_BYTES => Some("the key is too long for a table"),
-            None if record.ttl_ms.is_some() => Some("only a table accepts a time to live"),
+        let needs_key = self.error.reason() == Some(&ErrorReason::MissingKey);
+        let refuses_ttl = self.log.table.is_none() && record.ttl_ms.is_some();
+        match (record.key, self.error.limit()) {
+            (None, _) if needs_key => Some("a table needs a key"),
+            (Some(key), Some(("table_key_bytes", max))) if key.len() as u64 > max => {
+                Some("the key is too long for a table")
+            }
+            _ if refuses_ttl => Some("only a table accepts a time to live"),
             _ => None,
         }
     }
@@ -56,7 +59,7 @@ impl Refusal {
         let defect = records.iter().find_map(|(_, batch)| self.defect(batch));
         let is_malformed = self.error.kind() == ErrorKind::Invalid
             && (self.error.limit().is_some()
-                || self.error.message().starts_with("the batch is invalid"));
+                || self.error.reason() == Some(&ErrorReason::MalformedBatch));
         let for_others = match defect {
             Some(_) if self.split => None,
             Some(defect) => Some(format!("a record of its batch was refused: {defect}")),
@@ -68,5 +71,39 @@ impl Refusal {
             Some(AsideRecord { number: *number, batch: batch.bytes().clone(), reason })
         };
         records.iter().filter_map(culprit).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::v1 as wire;
+
+    use super::*;
+    use crate::Record;
+
+    #[test]
+    fn only_records_with_the_defect_that_the_node_names_are_set_aside() {
+        let keyed = |key: &'static str| Record::new("v").with_key(key);
+        let records = [keyed(""), Record::new("v"), keyed("long"), Record::new("v")];
+        let records: Vec<_> = (0..).zip(records.map(|one| Batch::of([one]).unwrap())).collect();
+        let culprits = |mut detail: wire::ErrorDetail| -> Vec<u64> {
+            detail.set_kind(wire::ErrorKind::Invalid);
+            let log = LogInfo { table: Some(Default::default()), ..LogInfo::default() };
+            let refusal =
+                Refusal { error: Error::from_detail(detail), log, split: true, skip: false };
+            refusal.culprits(&records).iter().map(|record| record.number).collect()
+        };
+        let because = |reason: wire::ErrorReason| wire::ErrorDetail {
+            reason: reason.into(),
+            ..Default::default()
+        };
+        assert_eq!(culprits(because(wire::ErrorReason::MissingKey)), [1, 3]);
+        assert_eq!(culprits(because(wire::ErrorReason::MalformedBatch)), [0, 1, 2, 3]);
+        assert!(culprits(because(wire::ErrorReason::Unspecified)).is_empty());
+        let limit = "table_key_bytes".to_owned();
+        assert_eq!(
+            culprits(wire::ErrorDetail { limit, limit_value: 3, ..Default::default() }),
+            [2]
+        );
     }
 }

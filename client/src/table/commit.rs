@@ -15,7 +15,7 @@ use crate::{
     client::Client,
     consistency::Consistency,
     cursors::Acknowledgement,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::{Effect, Error, ErrorKind, Result, of_older_node},
     retry::Safety,
     transport::{Endpoint, Transport},
 };
@@ -204,32 +204,4 @@ impl Client {
             Appended::from_wire(answer)
         })
     }
-}
-
-/// Nodes before 0.9.0 refuse what they don't know, but give another reason.
-fn of_older_node(error: Error, parts: &[wire::AppendPart]) -> Error {
-    let conditions = parts.iter().flat_map(|part| &part.conditions).flat_map(|all| &all.keys);
-    let mut on_key =
-        conditions.filter(|condition| error.key().is_some_and(|key| key[..] == condition.key[..]));
-    let has_records = parts.iter().any(|part| !part.batch.is_empty());
-    let what = match error.kind() {
-        ErrorKind::Invalid if error.message().contains("RecordBatch: an unknown field") => {
-            "a time to live"
-        }
-        ErrorKind::Invalid
-            if has_records && error.message().starts_with("the append has no record") =>
-        {
-            "a write with only conditions"
-        }
-        ErrorKind::KeyMismatch
-            if error.key().is_some()
-                && error.key_offset().is_some()
-                && on_key.all(|condition| condition.offset == Some(u64::MAX)) =>
-        {
-            "the condition that a key has a row"
-        }
-        _ => return error,
-    };
-    let message = format!("{what} needs version 0.9.0 on all nodes; upgrade them");
-    Error::of(ErrorKind::Unsupported, message).with_effect(error.effect())
 }

@@ -1,6 +1,6 @@
 //! Why a call about a topic failed.
 
-use crate::{Effect, Error, ErrorKind};
+use crate::{Effect, Error, ErrorKind, ErrorReason};
 
 /// Why a call about a topic failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -79,7 +79,12 @@ impl TopicError {
             | TopicError::Blocked(_)
             | TopicError::Damaged(_) => ErrorKind::Invalid,
         };
-        Error::of(kind, self.to_string()).with_effect(Effect::None)
+        let reason = match self {
+            TopicError::Unknown(_) => Some(ErrorReason::UnknownTopic),
+            TopicError::Lost { .. } => Some(ErrorReason::LostPartition),
+            _ => None,
+        };
+        Error::of(kind, self.to_string()).with_effect(Effect::None).with_reason(reason)
     }
 }
 

@@ -99,13 +99,11 @@ impl KeyChange {
                     .to_owned(),
             );
         }
+        let rule = format!("read:{}/#", topic.name());
         if error.kind() == ErrorKind::NotAllowed {
-            let name = topic.name();
-            parts.push(format!(
-                "all partitions are searched, and the rule for that is read:{name}/#"
-            ));
+            parts.push(format!("all partitions are searched, and the rule for that is {rule}"));
         }
-        error.with_message(parts.join("; ")).into()
+        error.with_missing_rule(rule).with_message(parts.join("; ")).into()
     }
 
     fn is_conditional(&self) -> bool {

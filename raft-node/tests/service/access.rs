@@ -393,8 +393,10 @@ async fn a_refusal_tells_nothing_about_the_log() {
     for log in ["prices", "nowhere"] {
         let mut add = |status: Result<(), Status>| {
             let refusal: ErrorDetail = refused(status, ErrorKind::NotAllowed);
-            refusals
-                .push((log, ErrorDetail { message: refusal.message.replace(log, ""), ..refusal }));
+            // These two repeat the name that the caller has sent.
+            let message = refusal.message.replace(log, "");
+            let rule = refusal.rule.replace(log, "");
+            refusals.push((log, ErrorDetail { message, rule, ..refusal }));
         };
         let wrong_offset = AppendConditions { expected_offset: Some(9), ..Default::default() };
         let old_epoch = AppendConditions { writer_epoch: Some(1), ..Default::default() };

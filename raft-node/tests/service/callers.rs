@@ -312,6 +312,10 @@ async fn every_rpc_refuses_callers_without_permission() {
                 // Neither a leader nor an offset, a stamp or a limit.
                 let ErrorDetail { kind, effect, retryable, message, .. } = refusal.clone();
                 let bare = ErrorDetail { kind, effect, retryable, message, ..Default::default() };
+                // The missing rule only repeats the caller's name and request.
+                let ErrorDetail { reason, principal, rule, .. } = refusal.clone();
+                assert_eq!(rule.is_empty(), !refusal.message.contains("no rule allows"), "{path}");
+                let bare = ErrorDetail { reason, principal, rule, ..bare };
                 assert_eq!(refusal, bare, "{path}, {caller}");
             }
         }

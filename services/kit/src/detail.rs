@@ -1,7 +1,7 @@
 //! Failures for programs: the JSON object that `--output json` prints on stderr.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_client::{Effect, Error};
+use quorate_client::{Effect, Error, ErrorReason};
 use serde::Serialize;
 
 use crate::{
@@ -27,6 +27,8 @@ pub struct Detail {
 /// What the node added; each field only if it did.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 struct Added {
+    #[serde(skip)]
+    reason: Option<ErrorReason>,
     #[serde(skip_serializing_if = "Option::is_none")]
     endpoint: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,6 +101,20 @@ impl Detail {
         self.kind == "INVALID"
     }
 
+    /// Whether a record was refused because its key is missing or too long.
+    #[must_use]
+    pub fn is_about_key(&self) -> bool {
+        let limit = self.added.limit.as_ref().map(|limit| limit.name.as_str());
+        self.added.reason == Some(ErrorReason::MissingKey)
+            || matches!(limit, Some("table_key_bytes" | "key_bytes" | "MAX_KEY_BYTES"))
+    }
+
+    /// Whether the request failed because no log has this name.
+    #[must_use]
+    pub fn is_missing_log(&self, name: &str) -> bool {
+        matches!(&self.added.reason, Some(ErrorReason::MissingLog(log)) if log == name)
+    }
+
     /// For a failure that no node reported.
     #[must_use]
     pub fn of(exit: Exit) -> Self {
@@ -138,6 +154,7 @@ impl From<&Error> for Detail {
     fn from(error: &Error) -> Self {
         let ms = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let added = Added {
+            reason: error.reason().cloned(),
             endpoint: error.endpoint().map(str::to_owned),
             leader: error.leader().map(|leader| Leader {
                 node_id: leader.node_id,

@@ -337,7 +337,7 @@ impl Run<'_> {
             _ if resumable && !uncertain && failure.detail.is_invalid() => {
                 let rest = id.filter(|_| tally.records() > 0);
                 let rest = rest.map(|id| format!(", and append the rest with --producer-id {id}"));
-                let keys = match what.contains(" key") {
+                let keys = match failure.detail.is_about_key() {
                     true => " (keys come from --key-field or --key-separator)",
                     false => "",
                 };

@@ -197,10 +197,7 @@ pub async fn around(
     let Some(Ok(notice)) = notice else { return ended };
     match ended {
         // The usual advice is to create the log, which would be in the way of the partition.
-        Err(failure)
-            if failure.detail.kind() == ErrorKind::LogNotFound.name()
-                && failure.what.contains(&format!("{:?}", subject.log)) =>
-        {
+        Err(failure) if failure.detail.is_missing_log(&subject.log) => {
             let what = format!("no log is named {:?}", subject.log);
             Err(Failure { what, advice: output.is_json().then_some(notice), ..failure })
         }

@@ -1,6 +1,9 @@
 //! A call's credentials: a certificate, or a token in the header `authorization`.
 
-use quorate_proto::{ACTING_FOR, ACTING_FOR_CERTIFICATE, v1::ErrorKind};
+use quorate_proto::{
+    ACTING_FOR, ACTING_FOR_CERTIFICATE,
+    v1::{ErrorKind, ErrorReason},
+};
 use quorate_state_machine::access::PrincipalName;
 use quorate_tls::presented::{CertificateId, Presented};
 use sha2::{Digest, Sha256};
@@ -44,6 +47,7 @@ fn expired_token(principal: &PrincipalName) -> ApiError {
         "the token has expired; an administrator can write a new one to its file with `quorate \
          --profile ADMIN_PROFILE --no-env access token --save FILE {separator}{principal}`"
     ))
+    .with_reason(ErrorReason::ExpiredToken)
 }
 
 impl Credentials {

@@ -6,7 +6,7 @@ use quorate_state_machine::access::{Action, PrincipalName};
 use super::{ApiError, Need, Table};
 
 pub(super) fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError {
-    // Command lines of every release turn this message into a rule to add, and only `read` exists at every format level.
+    // Command lines before 0.10.0 turn this message into a rule to add, and only `read` exists at every format level.
     let (action, narrower) = match action {
         Action::View => (Action::Read, "; for this call, the action view is enough"),
         action => (*action, ""),
@@ -25,6 +25,7 @@ pub(super) fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError
     };
     let what = log.map_or_else(|| action.to_string(), on_log);
     ApiError::of(ErrorKind::NotAllowed, format!("no rule allows {principal:?} to {what}{narrower}"))
+        .with_missing_rule(principal, action, *log)
 }
 
 /// A delegate may use logs as any principal, but never gets a principal's power over the cluster.

@@ -1,6 +1,6 @@
 //! Failures of the layers below the edge, as callers see them.
 
-use quorate_proto::v1::{Effect, ErrorKind};
+use quorate_proto::v1::{Effect, ErrorKind, ErrorReason};
 use quorate_state_machine::{
     batch::BatchError, limits::LimitExceeded, types::GroupId, view::ViewError,
 };
@@ -22,7 +22,8 @@ impl From<BatchError> for ApiError {
     fn from(e: BatchError) -> Self {
         match e {
             BatchError::Limit(limit) => limit.into(),
-            other => Self::invalid(format!("the batch is invalid: {other}")),
+            other => Self::invalid(format!("the batch is invalid: {other}"))
+                .with_reason(ErrorReason::MalformedBatch),
         }
     }
 }

@@ -13,9 +13,12 @@ use std::time::Duration;
 use prost::Message;
 use quorate_proto::{
     refusals::{self, Refusal},
-    v1::{Effect, ErrorDetail, ErrorKind, LeaderHint, ReadHeader},
+    v1::{Effect, ErrorDetail, ErrorKind, ErrorReason, LeaderHint, ReadHeader},
 };
-use quorate_state_machine::types::{GroupId, LogIndex, ReadLevel};
+use quorate_state_machine::{
+    access::Action,
+    types::{GroupId, LogIndex, ReadLevel},
+};
 use tonic::Status;
 
 pub use self::refused::{refused, stamp};
@@ -63,6 +66,28 @@ impl ApiError {
         let mut error = self.limited_by(name, value);
         error.0.retry_after_ms = OVERLOAD_RETRY_MS;
         error
+    }
+
+    pub(super) fn with_reason(mut self, reason: ErrorReason) -> Self {
+        self.0.set_reason(reason);
+        self
+    }
+
+    /// Names the rule that would allow the call.
+    pub(super) fn with_missing_rule(
+        mut self,
+        principal: &str,
+        action: Action,
+        log: Option<&str>,
+    ) -> Self {
+        self.0.principal = principal.to_owned();
+        self.0.rule = format!("{action}:{}", log.unwrap_or("*"));
+        self.with_reason(ErrorReason::MissingRule)
+    }
+
+    fn with_missing_log(mut self, name: &str) -> Self {
+        self.0.log = name.to_owned();
+        self.with_reason(ErrorReason::MissingLog)
     }
 
     fn with_offer(mut self, age: Option<Duration>, leader: Option<Leader>) -> Self {
@@ -251,6 +276,7 @@ impl ApiError {
     /// No log has this name (decided by a read).
     pub fn log_not_found(name: &str) -> Self {
         Self::of(ErrorKind::LogNotFound, format!("no log is named {name:?}; create it first"))
+            .with_missing_log(name)
     }
 
     /// The name belongs to another incarnation (decided by a read).

@@ -1,7 +1,7 @@
 //! Refusals that the state machine decided.
 
 use bytes::Bytes;
-use quorate_proto::v1::{ErrorKind, Stamp};
+use quorate_proto::v1::{ErrorKind, ErrorReason, Stamp};
 use quorate_state_machine::{
     copy::INCARNATIONS,
     limits::MAX_TABLE_KEY_BYTES,
@@ -124,6 +124,11 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::TableFull { limit, max, .. } => error = error.limited_by(limit, *max),
         Refused::BadKey { key_bytes: Some(_), .. } => {
             error = error.limited_by("table_key_bytes", MAX_TABLE_KEY_BYTES as u64);
+        }
+        Refused::BadKey { key_bytes: None, .. } => error.0.set_reason(ErrorReason::MissingKey),
+        Refused::LogNotFound(name) => error = error.with_missing_log(name.as_str()),
+        Refused::NotAllowed { principal: Some(principal), action, log } => {
+            error = error.with_missing_rule(principal, *action, log.as_deref());
         }
         Refused::NoRoom { limit, .. } => error = error.limited_by("stored_bytes", *limit),
         Refused::EpochNotGranted { current, .. } => error.0.writer_epoch = current.map(|e| e.0),

@@ -1,6 +1,6 @@
 //! The SDK's errors as messages for people, with advice on what to do.
 
-use quorate_client::{Effect, Error, ErrorKind, topic::TopicError};
+use quorate_client::{Effect, Error, ErrorKind, ErrorReason, topic::TopicError};
 
 use super::{plain, short};
 use crate::{
@@ -9,6 +9,8 @@ use crate::{
     output::units,
     shell,
 };
+
+const LIST_TOPICS: &str = "quorate topic list shows the existing topics";
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
@@ -38,7 +40,7 @@ impl From<TopicError> for Failure {
         // The advice for a log would be wrong for a topic, and most messages include their own.
         let advice = match error {
             TopicError::Cluster(error) => return error.into(),
-            TopicError::Unknown(_) => Some("quorate topic list shows the existing topics".into()),
+            TopicError::Unknown(_) => Some(LIST_TOPICS.into()),
             _ => None,
         };
         Self { advice, ..error.into_error().into() }
@@ -84,18 +86,10 @@ fn connection_advice(message: &str) -> Option<&'static str> {
     known.iter().find(|(text, _)| message.contains(text)).map(|(_, advice)| *advice)
 }
 
-/// The arguments of `quorate access add` that allow what a node has refused with this message.
-fn missing_grant(message: &str) -> Option<String> {
-    let (_, refused) = message.split_once("no rule allows \"")?;
-    let (principal, need) = refused.split_once("\" to ")?;
-    let rule = match need.rsplit_once("the rule for that is ") {
-        Some((_, rule)) => rule.split([' ', ';']).next()?.to_owned(),
-        None => match need.split_once(" on log \"") {
-            Some((action, log)) => format!("{action}:{}", log.split_once('"')?.0),
-            None => format!("{}:*", need.split([' ', ';']).next()?),
-        },
-    };
-    Some(format!("--allow {} {}", shell::word(&rule), shell::operand(principal)))
+/// The arguments of `quorate access add` that allow what a node has refused.
+fn missing_grant(error: &Error) -> Option<String> {
+    let ErrorReason::MissingRule { principal, rule } = error.reason()? else { return None };
+    Some(format!("--allow {} {}", shell::word(rule), shell::operand(principal)))
 }
 
 /// What the user can do; `None` if the message is enough.
@@ -103,9 +97,11 @@ fn advice(error: &Error) -> Option<String> {
     if error.is_wrong_cluster() {
         return Some("name every node of the cluster in --endpoints or in the profile".into());
     }
-    // The message about a lost partition has its own advice. A new log would be in the way.
-    if error.message().contains("`quorate topic recreate ") {
-        return None;
+    match error.reason() {
+        // These messages have their own advice. A new log would be in a lost partition's way.
+        Some(ErrorReason::LostPartition | ErrorReason::ExpiredToken) => return None,
+        Some(ErrorReason::UnknownTopic) => return Some(LIST_TOPICS.into()),
+        _ => {}
     }
     // The node is healthy, and the other replicas don't have these records either.
     if error.archive_failure().is_some() {
@@ -119,18 +115,13 @@ fn advice(error: &Error) -> Option<String> {
         return Some(advice.to_owned());
     }
     Some(match error.kind() {
-        // The message has the command that replaces the token.
-        ErrorKind::NotAuthenticated if error.message().contains("the token has expired") => return None,
         ErrorKind::NotAuthenticated => {
             "name a certificate with --certificate and --tls-key, or a token with --token-file".into()
         }
         ErrorKind::NotAllowed => format!(
             "an administrator can allow it with quorate --profile ADMIN_PROFILE --no-env access add {}",
-            missing_grant(error.message()).as_deref().unwrap_or("NAME --allow RULE")
+            missing_grant(error).as_deref().unwrap_or("NAME --allow RULE")
         ),
-        ErrorKind::LogNotFound if error.message().contains("there is no topic ") => {
-            "quorate topic list shows the existing topics".into()
-        }
         ErrorKind::LogNotFound => {
             "quorate log list shows the existing logs, quorate log create creates one".into()
         }
@@ -249,6 +240,20 @@ mod tests {
         for (kind, effect, exit) in table {
             assert_eq!(failure(detail(kind, effect)).exit, exit, "{kind:?} {effect:?}");
         }
+    }
+
+    #[test]
+    fn the_advice_follows_the_reason_whatever_the_message_says() {
+        let refused = failure(wire::ErrorDetail {
+            reason: wire::ErrorReason::MissingRule.into(),
+            principal: "billing".into(),
+            rule: "read:orders".into(),
+            ..detail(wire::ErrorKind::NotAllowed, wire::Effect::None)
+        });
+        assert!(refused.advice.unwrap().ends_with("--allow read:orders billing"));
+        let advice_for = |error: TopicError| advice(&error.into_error());
+        assert_eq!(advice_for(TopicError::Unknown("so it is".into())).unwrap(), LIST_TOPICS);
+        assert_eq!(advice_for(TopicError::Lost { topic: "t".into(), partition: 1 }), None);
     }
 
     #[test]

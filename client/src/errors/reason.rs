@@ -1,0 +1,46 @@
+//! What tells apart errors of one kind, so that no program has to read their messages.
+
+use quorate_proto::v1 as wire;
+
+/// What exactly has caused an error; from [`Error::reason`](super::Error::reason).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorReason {
+    /// The batch can't be decoded, so no log accepts it.
+    MalformedBatch,
+    /// The log is a table, and a record has no key. An empty key is valid.
+    MissingKey,
+    /// The token has expired.
+    ExpiredToken,
+    /// The principal lacks a rule.
+    MissingRule {
+        /// The principal's name.
+        principal: String,
+        /// A rule that would allow the call, such as `read:orders`.
+        rule: String,
+    },
+    /// No log has this name.
+    MissingLog(String),
+    /// There is no such topic, or it has fewer partitions.
+    UnknownTopic,
+    /// A partition's log is missing, and may have had records.
+    LostPartition,
+}
+
+impl ErrorReason {
+    /// `None` also for a reason that a newer release has added.
+    pub(super) fn from_wire(detail: &wire::ErrorDetail) -> Option<Self> {
+        Some(match wire::ErrorReason::try_from(detail.reason).ok()? {
+            wire::ErrorReason::Unspecified => {
+                super::released::reason_in(detail.kind(), &detail.message)?
+            }
+            wire::ErrorReason::MalformedBatch => Self::MalformedBatch,
+            wire::ErrorReason::MissingKey => Self::MissingKey,
+            wire::ErrorReason::ExpiredToken => Self::ExpiredToken,
+            wire::ErrorReason::MissingRule => {
+                Self::MissingRule { principal: detail.principal.clone(), rule: detail.rule.clone() }
+            }
+            wire::ErrorReason::MissingLog => Self::MissingLog(detail.log.clone()),
+        })
+    }
+}
