@@ -328,9 +328,13 @@ pub(super) async fn list(
     let may = |action, log: Option<&str>| context.access.may(context, &caller, action, log);
     let (observes, mut links) = (may(Action::Observe, None)?, Vec::new());
     for link in rows {
-        let mut replicates =
-            link.patterns.iter().map(|pattern| may(Action::Replicate, Some(pattern)));
-        if observes || replicates.try_fold(true, |all, one| one.map(|one| all && one))? {
+        let mut allowed = 0;
+        for pattern in &link.patterns {
+            allowed += usize::from(observes || may(Action::Replicate, Some(pattern))?);
+        }
+        // A runner can read a part of a source, but writes to a copy for the whole link.
+        let needed = if link.role() == LinkRole::Source { 1 } else { link.patterns.len() };
+        if allowed >= needed {
             links.push(link);
         }
     }

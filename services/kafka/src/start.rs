@@ -5,7 +5,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use quorate_client::{Client, ErrorKind, WhoAmIResponse};
+use quorate_client::{Client, Consistency, ErrorKind, WhoAmIResponse};
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -106,7 +106,10 @@ async fn attempt(
         Registration::Joined(brokers) => brokers,
         Registration::IdTaken(id) => return Ok(Registration::IdTaken(id)),
     };
-    let defaults = Defaults::read(home).await?;
+    // The defaults are in the group of the leases.
+    let level =
+        if brokers.has_lease() { Consistency::linearizable() } else { Consistency::eventual() };
+    let defaults = Defaults::read(home, &level).await?;
     Ok(Registration::Joined(Joined { who, sites, origin, brokers, defaults }))
 }
 

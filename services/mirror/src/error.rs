@@ -34,6 +34,9 @@ pub enum Error {
     /// A run has left out a group that it could write to again.
     #[error("a group of the copy is available again")]
     GroupReturned,
+    /// A run has left out logs that it may read again.
+    #[error("the source allows all of the link's logs again")]
+    PermissionReturned,
     /// A run has met topics with new partitions that the link doesn't cover.
     #[error("the link has to be extended to {}", crate::topics::name_topics(.0))]
     TopicsGrew(BTreeSet<String>),
@@ -42,6 +45,13 @@ pub enum Error {
         "an extension of the link is unfinished; finish it with `quorate mirror extend LINK --from PROFILE`"
     )]
     HalfExtended,
+    /// A forced promotion has left out these groups.
+    #[error(
+        "this site has no majority in {}, whose logs are still copies. All other logs were promoted, \
+         and accept writes",
+        quorate_proto::groups::name_groups(.0)
+    )]
+    PartlyPromoted(Vec<u32>),
     /// A switch can't copy a group of the source.
     #[error("the source can't be copied: {0}")]
     Stuck(String),

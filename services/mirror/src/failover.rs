@@ -49,6 +49,8 @@ pub struct Preview {
     pub link: Link,
     /// Sorted by name. The cursors of a `partial` log may lag its records, and an `incomplete` table lacks rows.
     pub logs: Vec<LogInfo>,
+    /// The groups without a majority. Their logs are not listed, and would stay copies.
+    pub missing_groups: Vec<u32>,
 }
 
 impl Mirror {
@@ -203,14 +205,32 @@ async fn check_fenceable(site: &Site) -> Result<()> {
     )))
 }
 
+/// Refuses to choose a term that a missing group could not be promoted in later.
+async fn check_missing_terms(site: &Site) -> Result<()> {
+    if site.missing_groups.is_empty() {
+        return Ok(());
+    }
+    let links = status(&site.client).await?.links;
+    let mut rows = links.iter().filter(|link| link.name == site.name).flat_map(|link| &link.groups);
+    let Some(ahead) = rows.find(|row| is_copy(row) && row.term > site.term()) else {
+        return Ok(());
+    };
+    Err(Error::State(format!(
+        "group {} has no majority, and an interrupted command has left it in a later term than the \
+         others; nothing was changed. Start its voters, and repeat",
+        ahead.group
+    )))
+}
+
 /// Shows what [`promote`] would keep, and changes nothing.
 pub async fn preview(site: &Client, name: &str) -> Result<Preview> {
-    let copy = Site::read(site, name, true).await?.complete()?;
+    let copy = Site::read_available(site, name).await?.complete()?;
     check_promotable(&copy)?;
     // The age is from before the logs, so it is true of them.
     let link = status(site).await?.links.into_iter().find(|link| link.name == name);
     let link = link.ok_or_else(|| Error::NoLink(format!("link {name:?} has been deleted")))?;
-    Ok(Preview { link, logs: copy.list().await?.logs.into_values().collect() })
+    let logs = copy.list().await?.logs.into_values().collect();
+    Ok(Preview { link, logs, missing_groups: copy.missing_groups })
 }
 
 /// Whether all groups of the source answer a runner during this call. If the source has only just
@@ -230,11 +250,18 @@ pub async fn source_answers(site: &Client, name: &str) -> Result<bool> {
 }
 
 /// Makes a copy the source without the other site, whose latest records may be lost. Returns the new term.
+///
+/// # Errors
+/// [`Error::PartlyPromoted`] after it has promoted all groups that have a majority.
 pub async fn promote(site: &Client, name: &str) -> Result<u64> {
-    let site = Site::read(site, name, true).await?.complete()?;
+    let site = Site::read_available(site, name).await?.complete()?;
     check_promotable(&site)?;
     check_fenceable(&site).await?;
+    check_missing_terms(&site).await?;
     let term = site.term() + u64::from(!site.is_forced());
     site.change(Change::Promote(term), |row| row.term < term).await?;
+    if !site.missing_groups.is_empty() {
+        return Err(Error::PartlyPromoted(site.missing_groups));
+    }
     Ok(term)
 }

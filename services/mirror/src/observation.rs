@@ -32,6 +32,8 @@ pub enum Observation<'a> {
         records: u64,
         /// The size of its batches.
         bytes: u64,
+        /// `false`: it left out logs that the runner may not read.
+        is_whole: bool,
     },
     /// How far the copy is behind. A run reports that several times a second.
     Lag {

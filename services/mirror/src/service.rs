@@ -83,11 +83,15 @@ impl Mirror {
             };
             let is_in_order = matches!(
                 error,
-                Error::Superseded | Error::GroupReturned | Error::TopicsGrew(_) | Error::Split
+                Error::Superseded
+                    | Error::GroupReturned
+                    | Error::PermissionReturned
+                    | Error::TopicsGrew(_)
+                    | Error::Split
             );
             self.observe(Observation::RunEnded((!is_in_order).then_some(&error)));
             match error {
-                Error::Superseded | Error::GroupReturned => {}
+                Error::Superseded | Error::GroupReturned | Error::PermissionReturned => {}
                 Error::TopicsGrew(topics) => {
                     service.grown.extend(topics);
                     continue;

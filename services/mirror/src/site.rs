@@ -33,7 +33,7 @@ pub(crate) struct Site {
     pub layout: Layout,
     /// Sorted by group. Some are missing while the link is half created or half deleted.
     pub rows: Vec<LinkStatus>,
-    /// The unavailable groups, which have no rows here. Empty after a linearizable read.
+    /// The unavailable groups, which have no rows here. Empty after a linearizable [`Self::read`].
     pub missing_groups: Vec<u32>,
     pub nodes: Vec<String>,
     /// The rows of the site's other links, as far as the caller may see them.
@@ -79,34 +79,42 @@ impl Site {
         linearizable: bool,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
-            let ListLinksResponse {
-                cluster_id,
-                groups,
-                splits,
-                heir,
-                links,
-                nodes,
-                missing_groups,
-                ..
-            } = match linearizable {
+            let answer = match linearizable {
                 true => client.list_links(true).await?,
                 false => client.list_available_links(false).await?,
             };
-            let (rows, others) = links.into_iter().partition(|row| row.name == name);
-            let nodes = nodes.into_iter().map(|node| node.address).collect();
-            let (client, name) = (client.clone(), name.to_owned());
-            Ok(Self {
-                client,
-                name,
-                cluster_id,
-                groups,
-                layout: Layout::new(groups, splits).with_heir(heir),
-                rows,
-                missing_groups,
-                nodes,
-                others,
-            })
+            Ok(Self::of(client, name, answer))
         })
+    }
+
+    /// A linearizable read that leaves out the groups without a majority.
+    pub fn read_available<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let site = Self::of(client, name, client.list_available_links(true).await?);
+            if site.missing_groups.is_empty() {
+                return Ok(site);
+            }
+            // Without placement, all groups have the same voters, so the others will follow.
+            let is_outage = site.layout.heir() != 0
+                && !site.rows.is_empty()
+                && !crate::status::missing_groups(client).await?.is_empty();
+            if is_outage { Ok(site) } else { Self::read(client, name, true).await }
+        })
+    }
+
+    fn of(client: &Client, name: &str, answer: ListLinksResponse) -> Self {
+        let (rows, others) = answer.links.into_iter().partition(|row| row.name == name);
+        Self {
+            client: client.clone(),
+            name: name.to_owned(),
+            cluster_id: answer.cluster_id,
+            groups: answer.groups,
+            layout: Layout::new(answer.groups, answer.splits).with_heir(answer.heir),
+            rows,
+            missing_groups: answer.missing_groups,
+            nodes: answer.nodes.into_iter().map(|node| node.address).collect(),
+            others,
+        }
     }
 
     /// Leaves out the groups that have no majority, so that a run can write to the others.

@@ -52,6 +52,30 @@ fn consumer_groups_continue_without_the_leases_unless_the_gateway_is_cut_off() {
     });
 }
 
+#[test]
+fn gateways_take_over_and_restart_without_the_leases() {
+    let mut cluster = apart();
+    let first = Gateway::start(&cluster, &[]);
+    let mut second = Gateway::start(&cluster, &["--timeout", "3s"]);
+    first.connect().create_topic(TOPIC, 1, &[]);
+    cluster.wait("both brokers", |_| first.brokers().len() == 2);
+    let both = first.brokers();
+
+    (1..=2).for_each(|node| cluster.kill_node(node));
+    second.process.kill().unwrap();
+    cluster.wait("the takeover", |_| first.brokers() == both[..1]);
+    Member::new(first.connect(), GROUP).commit(8, &[(0, 1, "")]).unwrap();
+
+    second.restart(&cluster);
+    assert_eq!(second.brokers(), both);
+    cluster.wait("the broker's return", |_| first.brokers() == both);
+    cluster.wait("a partition's end", |_| ends(&mut second.connect(), &[TOPIC]) == [Ok(0)]);
+
+    cluster.start_node(1);
+    drop(first);
+    cluster.wait("its own lease", |_| second.brokers() == both[1..]);
+}
+
 /// Each topic's end or error code. All requests are sent before the first answer is read.
 fn ends(connection: &mut Connection, names: &[&str]) -> Vec<Result<i64, i16>> {
     for name in names {

@@ -99,3 +99,28 @@ fn the_other_groups_of_a_copy_get_records_but_no_cursors_and_confirm_nothing() {
     copy.wait("a whole copy", |c| c.json(&describe)["partial"] != json!(true) && !unconfirmed());
     assert!(copy.ok(&["cursor", "list", "here", "--timeout", "60s"]).contains("worker"));
 }
+
+#[test]
+fn a_promotion_leaves_out_a_missing_group_and_a_second_one_finishes_it() {
+    let source = Site::with_groups(1);
+    let mut copy = Site::of(apart(), "");
+    append(&source, "here", "before");
+    append(&source, "yonder", "before");
+    copy.mirror("dr", &source, "*").stop();
+    lose_group(&mut copy.cluster);
+    append(&source, "yonder", "lost");
+    let promote = ["mirror", "promote", "dr", "--force"];
+    fails_with(&copy, &promote, "no majority in group 2, whose logs are still copies");
+    append(&copy, "here", "after");
+
+    copy.cluster.start_node(4);
+    let rejoin = ["mirror", "rejoin", "dr", "--from", &source.profile, "--discard-lost"];
+    fails_with(&copy, &rejoin, "is unfinished");
+    copy.wait("the rest of the promotion", |c| c.quorate(&promote).status.success());
+    append(&copy, "yonder", "after");
+    assert_eq!(copy.json(&rejoin)["lost_records"], 1);
+    let _runner = copy.run("dr", &source, &[]);
+    for log in ["here", "yonder"] {
+        await_copy(&source, log, "before\nafter\n");
+    }
+}

@@ -85,6 +85,42 @@ fn no_link_is_created_by_a_principal_that_may_replicate_only_a_part() {
 }
 
 #[test]
+fn a_runner_copies_the_logs_that_the_source_allows() {
+    let eu = secured('a', "--allow replicate:a --allow replicate:b --allow operate:*");
+    let us = Site::with_groups(1);
+    let fill_both = || {
+        for log in ["b", "a"] {
+            assert!(eu.quorate_with(&["append", log, "--create"], b"x").status.success());
+        }
+    };
+    let copied =
+        |log| text(&us.quorate(&["read", log, "--consistency", "eventual"]).stdout).lines().count();
+    let is_partial = || us.json(&words("log describe a --consistency eventual"))["partial"] == true;
+    fill_both();
+    us.ok(&line("create --logs a --logs b", &eu));
+    let mut runner = us.run("dr", &eu, &[]);
+    us.wait("both copies", |_| ["a", "b"].map(copied) == [1, 1]);
+
+    eu.ok(&words("access add service --only --allow replicate:a --allow operate:*"));
+    fill_both();
+    us.wait("the allowed log", |_| copied("a") == 2);
+    runner.stop();
+    us.fails(&line("switch --timeout 2s", &eu), 1);
+    let _runner = us.run("dr", &eu, &[]);
+    fill_both();
+    us.wait("the allowed log, after a restart", |_| copied("a") == 3);
+    us.wait("the cause", |c| {
+        text(&c.quorate(&words("mirror status")).stdout).contains("no rule allows")
+    });
+    assert_eq!(copied("b"), 1);
+    assert!(is_partial());
+    us.fails(&words("read b --consistency linearizable --timeout 1s"), 1);
+
+    eu.ok(&words("access add service --allow replicate:b"));
+    us.wait("a whole copy", |_| copied("b") == 3 && !is_partial());
+}
+
+#[test]
 fn an_archiver_that_may_not_report_names_the_rule() {
     let site = secured('a', "--allow read:t/#");
     site.ok(&words("topic create t --partitions 2"));

@@ -98,8 +98,8 @@ fn excluded(open: &Open) -> Result<Vec<Logs>, ApiError> {
 
 fn link(open: &Open) -> Result<Option<LinkKey>, ApiError> {
     match &open.link {
-        Some(link) if link.patterns != open.patterns => {
-            Err(ApiError::invalid("the export of a link has the link's patterns"))
+        Some(link) if !open.patterns.iter().all(|pattern| link.patterns.contains(pattern)) => {
+            Err(ApiError::invalid("the export of a link has only patterns of that link"))
         }
         link => link.as_ref().map(|link| links::key(Some(link))).transpose(),
     }
@@ -218,7 +218,10 @@ impl Export {
             let is_due = view.unconfirmed_ms(link)?.is_some()
                 || view.awaited_copy(link)?.is_some()
                 || self.context.contacts.is_due(group, view, &links::find(view, link)?)?;
-            confirm = is_due.then_some(Confirm { log_index: at.index.0, clock_ms, led_ms });
+            let is_whole =
+                link.patterns.iter().all(|own| open.patterns.iter().any(|asked| **asked == **own));
+            confirm =
+                (is_due && is_whole).then_some(Confirm { log_index: at.index.0, clock_ms, led_ms });
         }
         let (epoch_floor, age_ms) = (view.epoch_floor().0, age.map(errors::age_ms));
         Ok(CutEnd { term: at.term.0, log_index: at.index.0, epoch_floor, age_ms, confirm })

@@ -4,7 +4,10 @@
 use std::{
     convert::Infallible,
     net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -81,6 +84,10 @@ pub(super) struct Lease {
     /// The claim, and the boot time until which it is certainly live.
     held: Mutex<Option<(Acknowledgement, Duration)>>,
     outage: Mutex<Outage>,
+    /// The gateway has started during an outage, and has not had a lease yet.
+    is_awaited: AtomicBool,
+    /// The operator has chosen the id.
+    is_id_given: bool,
 }
 
 impl Lease {
@@ -104,14 +111,8 @@ impl Lease {
     /// Whether the lease can neither be renewed nor expire, because its group has no majority.
     pub fn is_suspended(&self) -> bool {
         let is_held = self.held.lock().is_some();
-        is_held && self.outage.lock().continues(boot_time())
-    }
-
-    /// Whether the cluster serves other groups, but not that of the leases.
-    async fn is_group_missing(&self) -> Result<bool, Error> {
-        let newest = Consistency::linearizable();
-        let page = self.client().list_available_logs(LOG, 1, None, &newest).await?;
-        Ok(!page.missing_groups.is_empty() && page.logs.iter().all(|log| log.name != LOG))
+        (is_held || self.is_awaited.load(Ordering::Relaxed))
+            && self.outage.lock().continues(boot_time())
     }
 
     /// Asks the cluster about the group of the leases, whenever renewals don't succeed.
@@ -127,7 +128,7 @@ impl Lease {
                 time::sleep(LIST_EVERY).await;
                 let asked = boot_time();
                 // After an error, the last report expires. Renewals fail too, and report why.
-                if !self.lasts(OVERDUE) && self.is_group_missing().await.unwrap_or(false) {
+                if !self.lasts(OVERDUE) && is_group_missing(&self.client()).await.unwrap_or(false) {
                     self.outage.lock().report(asked);
                 }
             }
@@ -160,6 +161,7 @@ impl Lease {
             self.client().acknowledge(&Acknowledgement { state, ..held.clone() }).await?;
         }
         *self.held.lock() = Some((held, asked + RELIABLE));
+        self.is_awaited.store(false, Ordering::Relaxed);
         self.outage.lock().end();
         self.publish(id, claimed.incarnation, claim).await?;
         Ok(true)
@@ -199,6 +201,21 @@ pub(crate) async fn create_log(client: &Client) -> Result<(), Error> {
     client.create_log_with_attributes(LOG, &options, &Attributes::from([purpose])).await.map(drop)
 }
 
+/// Whether the cluster serves other groups, but not that of the leases.
+async fn is_group_missing(client: &Client) -> Result<bool, Error> {
+    let newest = Consistency::linearizable();
+    let page = client.list_available_logs(LOG, 1, None, &newest).await?;
+    Ok(!page.missing_groups.is_empty() && page.logs.iter().all(|log| log.name != LOG))
+}
+
+/// The leases as a surviving replica has them. `None` unless their group is missing and has one.
+async fn suspended_leases(client: &Client) -> Option<Vec<CursorInfo>> {
+    if !is_group_missing(client).await.ok()? {
+        return None;
+    }
+    client.cursors_with(LOG, &Consistency::eventual()).await.ok()
+}
+
 /// The outcome of an attempt to become a broker.
 pub(crate) enum Registration<T> {
     Joined(T),
@@ -207,18 +224,27 @@ pub(crate) enum Registration<T> {
 }
 
 impl Brokers {
-    /// Registers the gateway that listens at `listen`.
+    /// Registers the gateway that listens at `listen`. While the group of the leases is missing, the
+    /// gateway adopts the last list of brokers instead, which the running gateways have too.
     pub async fn join(
         client: &Client,
         (listen, address): (SocketAddr, &Address),
         id: Option<i32>,
         published: Options,
     ) -> Result<Registration<Self>, Error> {
-        create_log(client).await?;
+        let suspended = match create_log(client).await {
+            Ok(()) => None,
+            Err(error) if error.is_retryable() => {
+                Some(suspended_leases(client).await.ok_or(error)?)
+            }
+            Err(error) => return Err(error),
+        };
         let text = address.to_string();
-        let id = match id {
-            Some(id) => id,
-            None => choose_id(&client.cursors(LOG).await?, &text),
+        let is_id_given = id.is_some();
+        let id = match (id, &suspended) {
+            (Some(id), _) => id,
+            (None, Some(cursors)) => choose_id(cursors, &text),
+            (None, None) => choose_id(&client.cursors(LOG).await?, &text),
         };
         // No other running process has all three, and a restarted gateway continues its lease without waiting.
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname");
@@ -240,11 +266,17 @@ impl Brokers {
             published_for: Mutex::default(),
             held: Mutex::default(),
             outage: Mutex::default(),
+            is_awaited: suspended.is_some().into(),
+            is_id_given,
         };
-        if !lease.renew(id).await? {
+        let me = Broker { id, host: address.host.clone(), port: address.port };
+        let has_id = |other: Broker| other.id == id && other != me;
+        // Only the group can decide whether a lease of another address has ended.
+        let suspended =
+            suspended.filter(|cursors| !cursors.iter().filter_map(live_broker).any(has_id));
+        if suspended.is_none() && !lease.renew(id).await? {
             return Ok(Registration::IdTaken(id));
         }
-        let me = Broker { id, host: address.host.clone(), port: address.port };
         let brokers = Self {
             live: watch::Sender::new(Arc::new(vec![me])),
             id: id.into(),
@@ -252,7 +284,13 @@ impl Brokers {
             others: Mutex::default(),
             lease,
         };
-        brokers.list().await?;
+        match suspended {
+            Some(cursors) => {
+                brokers.adopt(&cursors);
+                brokers.lease.outage.lock().begin(boot_time());
+            }
+            None => brokers.list().await?,
+        }
         Ok(Registration::Joined(brokers))
     }
 
@@ -263,10 +301,13 @@ impl Brokers {
         *self.moved.lock() = Some(time::Instant::now());
     }
 
-    /// Renews the lease. At a new site, another gateway may have been using this one's id.
+    /// Renews the lease. At a new site, or after a start without a lease, another gateway may have this one's id.
     async fn renew(&self) -> Result<bool, Error> {
         let is_renewed = self.lease.renew(self.own_id()).await?;
-        if is_renewed || self.moved.lock().is_none() {
+        let is_provisional =
+            self.lease.is_awaited.load(Ordering::Relaxed) && !self.lease.is_id_given;
+        let may_change_id = is_provisional || self.moved.lock().is_some();
+        if is_renewed || !may_change_id {
             return Ok(is_renewed);
         }
         let id = choose_id(&self.lease.client().cursors(LOG).await?, &self.lease.address);
@@ -279,9 +320,14 @@ impl Brokers {
 
     async fn list(&self) -> Result<(), Error> {
         let cursors = self.lease.client().cursors(LOG).await?;
+        self.adopt(&cursors);
+        Ok(())
+    }
+
+    fn adopt(&self, cursors: &[CursorInfo]) {
         let mut live: Vec<Broker> = cursors.iter().filter_map(live_broker).collect();
         let others = live.iter().map(|broker| broker.id).filter(|id| *id != self.own_id());
-        *self.others.lock() = others.map(|id| (id, Options::of(id, &cursors))).collect();
+        *self.others.lock() = others.map(|id| (id, Options::of(id, cursors))).collect();
         // The other gateways are on their way here, and keep their partitions and groups meanwhile.
         if self.moved.lock().is_some_and(|moved| moved.elapsed() < MOVE_WITHIN) {
             for old in self.live().iter() {
@@ -297,7 +343,6 @@ impl Brokers {
         if !live.is_empty() {
             self.live.send_replace(Arc::new(live));
         }
-        Ok(())
     }
 
     /// Renews the lease and follows the other gateways, until it is dropped.
@@ -368,6 +413,7 @@ impl Brokers {
     pub async fn leave(&self) -> Result<(), Error> {
         // After a lapse, another gateway may have the id.
         let has_id = self.lease.is_live();
+        self.lease.is_awaited.store(false, Ordering::Relaxed);
         let Some((held, _)) = self.lease.held.lock().take() else { return Ok(()) };
         let last_state = self.lease.published.last_state(held.claim);
         let marking = async {

@@ -6,7 +6,9 @@
 //!
 //! A mistake is safe: journals and commits are fenced, and the evicted gateway claims its id again.
 
-use std::{collections::HashMap, convert::Infallible, io, net::SocketAddr, time::Duration};
+use std::{
+    collections::HashMap, convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration,
+};
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
@@ -86,11 +88,39 @@ impl Brokers {
                 service.report(&format!("broker {id} refuses connections, so its lease was ended"));
             }
             Ok(false) => {}
-            Err(why) => service.report(&format!(
-                "broker {id} refuses connections, and is replaced when its lease ends: {why}"
-            )),
+            Err(why) => {
+                service.report(&format!(
+                    "broker {id} refuses connections, and is replaced when its lease ends: {why}"
+                ));
+                self.stand_in_for(&broker, service).await;
+            }
         }
         broker
+    }
+
+    /// No lease ends while the group of the leases is missing. So each gateway leaves a dead one out of
+    /// its own list, until that gateway or the group returns.
+    async fn stand_in_for(&self, dead: &Broker, service: &Service) {
+        let mut is_left_out = false;
+        while !self.has_lease() {
+            let is_back = connect((dead.host.as_str(), dead.port)).await.is_ok();
+            let mut live = self.live().to_vec();
+            if is_back {
+                if is_left_out && live.iter().all(|broker| broker.id != dead.id) {
+                    live.push(dead.clone());
+                    live.sort_by_key(|broker| broker.id);
+                    self.live.send_replace(Arc::new(live));
+                }
+                return;
+            }
+            live.retain(|broker| broker != dead);
+            if !is_left_out && !live.is_empty() && self.lease.is_suspended() {
+                is_left_out = true;
+                self.live.send_replace(Arc::new(live));
+                service.report(&format!("no lease can end, so broker {} is replaced now", dead.id));
+            }
+            time::sleep(RECONNECT_AFTER).await;
+        }
     }
 }
 

@@ -32,6 +32,12 @@ impl Outage {
         self.ticked = now;
     }
 
+    /// For a gateway that starts during the outage.
+    pub fn begin(&mut self, now: Duration) {
+        self.tick(now);
+        self.report(now);
+    }
+
     pub fn report(&mut self, asked: Duration) {
         self.reported = Some(asked);
     }

@@ -154,6 +154,10 @@ async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Ve
 pub async fn keep_expiring(gateway: &Gateway, coordinator: &Coordinator) -> Infallible {
     loop {
         sleep(EXPIRY_INTERVAL).await;
+        // The defaults are in the group of the leases, and may be outdated while that is missing.
+        if !gateway.brokers.has_lease() {
+            continue;
+        }
         let retention = gateway.defaults.offsets_retention();
         let abandoned = coordinator.with(|registry, time| {
             let abandoned =

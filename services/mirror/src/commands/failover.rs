@@ -56,7 +56,13 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     if !output.is_json() {
         output.print(&preview_text(&preview, output.color)).unwrap_or_else(|e| output.fail(&e));
     }
-    let Preview { link, logs } = &preview;
+    let Preview { link, logs, missing_groups } = &preview;
+    if !missing_groups.is_empty() {
+        output.note(&format!(
+            "this site has no majority in {}, whose logs are not listed; a promotion leaves them out",
+            name_groups(missing_groups)
+        ));
+    }
     if force && !args.skip_checks {
         checks::time::refuse_expiry(&client, name).await?;
     }
@@ -71,6 +77,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         "name": name, "promoted": force, "term": term, "age_ms": link.age_ms,
         "max_loss_ms": link.limits.max_loss_ms, "logs": Value::from_iter(logs.iter().map(end)),
         "incomplete_topics": topics::incomplete_document(&Incomplete::among(logs)),
+        "missing_groups": missing_groups,
     });
     let report = checks::before_promotion(&client, name, force, output).await;
     let mut findings = report.findings_text(output.color);
@@ -112,7 +119,7 @@ async fn explain_outage(client: &Client, error: Error) -> Failure {
     }
     let what = format!("this site has no majority in {}", name_groups(missing));
     Failure { what, ..Failure::from(error) }
-        .at("a promotion needs every group; nothing was changed")
+        .at("nothing was changed")
         .advise("`quorate status` shows which voters are down; start them, and repeat")
 }
 
@@ -120,7 +127,7 @@ fn is_incomplete(log: &LogInfo) -> bool {
     log.table.is_some_and(|table| table.incomplete)
 }
 
-fn preview_text(Preview { link, logs }: &Preview, color: bool) -> String {
+fn preview_text(Preview { link, logs, .. }: &Preview, color: bool) -> String {
     let mut text = match link.age_ms.map(time) {
         Some(age) => format!("Last proven age: {age}. Newer records may be lost.\n\n"),
         None if link.limits.max_loss_ms > 0 => format!(

@@ -104,8 +104,10 @@ impl Meter {
                 let cause = self.cause(error);
                 self.groups.entry(group).or_insert_with(|| self.service.step()).failed(cause);
             }
-            Observation::Copied { group, records, bytes } => {
-                self.groups.remove(&group);
+            Observation::Copied { group, records, bytes, is_whole } => {
+                if is_whole {
+                    self.groups.remove(&group);
+                }
                 self.copied_records.add(records);
                 self.copied_bytes.add(bytes);
                 self.service.progress();

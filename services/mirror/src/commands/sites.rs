@@ -118,6 +118,10 @@ impl From<Error> for Failure {
             Error::Client(error) => {
                 Self::from(error).advise("repeat this command; it continues where it stopped")
             }
+            Error::PartlyPromoted(_) => Self::unknown(error.to_string()).advise(
+                "point the writers at this site. `quorate status` shows which voters are down; start \
+                 them, and repeat this command",
+            ),
             error => Self::refused(escaped(error.to_string().as_bytes())),
         }
     }

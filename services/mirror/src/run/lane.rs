@@ -3,13 +3,16 @@
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use quorate_client::{
-    Backoff, ErrorKind,
+    Backoff, ErrorKind, LogInfo,
     copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open},
 };
 use quorate_proto::v1::Packing;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{BACKOFF, Copied, Growth, LaneProgress, Run, Writer, back_off, omissions::Omissions};
+use super::{
+    BACKOFF, Copied, Growth, LaneProgress, Run, Writer, back_off, omissions::Omissions,
+    restriction::Restriction,
+};
 use crate::{
     Error, Event, Observation, Result,
     packer::{Packer, Request},
@@ -25,6 +28,7 @@ struct Lane<'a> {
     writer: Writer,
     backoff: Backoff,
     omitted: Omissions,
+    restriction: Option<Restriction>,
     growth: Option<Growth>,
     /// Only with a planted fault.
     late_cursors: Vec<Request>,
@@ -48,24 +52,21 @@ impl Run<'_> {
             writer,
             backoff: BACKOFF,
             omitted,
+            restriction: None,
             growth,
             late_cursors,
         };
         loop {
             let error = match lane.open().await {
                 Ok(export) => lane.follow(export).await?,
+                Err(Error::PermissionReturned) => return Err(Error::PermissionReturned),
                 Err(error) => error,
             };
             let has_diverged = error.kind() == Some(ErrorKind::BadPosition);
             if error.is_outdated() || has_diverged && self.past.follows_forks {
                 return Err(error);
             }
-            self.mirror.observe(Observation::GroupFailed { group, error: &error });
-            lane.update(|lane| {
-                let since = lane.problem.take().map_or_else(Instant::now, |(since, _)| since);
-                lane.problem = Some((since, error.to_string()));
-                lane.behind_records = None;
-            });
+            lane.report(&error);
             lane.writer.flush().await?;
             back_off(&mut lane.backoff).await;
         }
@@ -116,10 +117,36 @@ impl Lane<'_> {
         self.run.progress.send_modify(|progress| change(&mut progress.lanes[self.group as usize]));
     }
 
+    fn report(&self, error: &Error) {
+        self.run.mirror.observe(Observation::GroupFailed { group: self.group, error });
+        self.update(|lane| {
+            let since = lane.problem.take().map_or_else(Instant::now, |(since, _)| since);
+            lane.problem = Some((since, error.to_string()));
+            lane.behind_records = None;
+        });
+    }
+
+    /// The group's logs of the link, as far as the runner may read them.
+    async fn list(&mut self) -> Result<Vec<LogInfo>> {
+        let source = self.run.source;
+        let refusal = match source.list_group(self.group, &source.key().patterns).await {
+            // Only a new run sends the cursors that were left out, and clears the marks.
+            Ok(_) if self.restriction.is_some() => return Err(Error::PermissionReturned),
+            Ok((logs, _)) => return Ok(logs),
+            Err(Error::Client(error)) if error.kind() == ErrorKind::NotAllowed => error,
+            Err(error) => return Err(error),
+        };
+        let restriction = Restriction::find(source, self.group, refusal).await?;
+        let (logs, _) = source.list_group(self.group, &restriction.patterns).await?;
+        self.omitted = Omissions { logs: true, cursors: true };
+        self.restriction = Some(restriction);
+        Ok(logs)
+    }
+
     async fn open(&mut self) -> Result<Export> {
         let (source, key, group) = (self.run.source, self.run.source.key(), self.group);
         // A cut doesn't say in advance how large it is.
-        let (logs, _) = source.list_group(group, &key.patterns).await?;
+        let logs = self.list().await?;
         let target = self.run.target;
         for log in &logs {
             if target.missing_groups.contains(&target.layout.group_of(&log.name)) {
@@ -128,9 +155,14 @@ impl Lane<'_> {
         }
         let behind = logs.iter().map(|log| self.packer.lacks(log)).sum();
         self.update(|lane| lane.behind_records = Some(behind));
-        let (patterns, link, link_term) = (key.patterns.clone(), Some(key), self.run.term);
-        self.run.check_past().await?;
+        let mut patterns = key.patterns.clone();
         let mut known = self.packer.restart();
+        if let Some(restriction) = &self.restriction {
+            self.report(&restriction.refusal.clone().into());
+            patterns.clone_from(&restriction.patterns);
+            known.retain(|log| restriction.includes(&log.name));
+        }
+        self.run.check_past(&patterns).await?;
         self.run.describe_tables(&mut known, &logs).await?;
         let follows_forks = self.run.past.follows_forks;
         let history = self.run.past.point(group).await;
@@ -138,14 +170,21 @@ impl Lane<'_> {
         let open = Open {
             group,
             patterns,
-            link,
-            link_term,
+            link: Some(key),
+            link_term: self.run.term,
             follows_forks,
             history,
             packings,
             ..Open::default()
         };
-        Ok(source.client.export(open, known).await?)
+        let export = source.client.export(open, known).await;
+        export.map_err(|error| match &self.restriction {
+            // Nodes before 0.10.0 export only whole links.
+            Some(restriction) if error.kind() == ErrorKind::Invalid => {
+                restriction.refusal.clone().into()
+            }
+            _ => error.into(),
+        })
     }
 
     /// Copies cuts until the export fails, and returns its error. `Err`: the target has failed.
@@ -172,8 +211,15 @@ impl Lane<'_> {
                     return Ok(Error::State("a table has forked".to_owned()));
                 }
                 Some(Ok(response)) => {
-                    is_first_cut &= response.end.is_none();
+                    let ends_cut = response.end.is_some();
+                    is_first_cut &= !ends_cut;
                     self.copy(response, &mut requested).await?;
+                    if let Some(restriction) = &self.restriction
+                        && ends_cut
+                        && Instant::now() >= restriction.retry_at
+                    {
+                        return Ok(restriction.refusal.clone().into());
+                    }
                 }
                 Some(Err(error)) => return Ok(error.into()),
             }
@@ -198,7 +244,8 @@ impl Lane<'_> {
         let batches = batches.chain(refills.flat_map(|refill| &refill.earlier));
         let records: u64 = batches.clone().map(|batch| u64::from(batch.count)).sum();
         let bytes: u64 = batches.map(|batch| prost::Message::encoded_len(batch) as u64).sum();
-        let sent = Observation::Copied { group: self.group, records, bytes };
+        let is_whole = self.restriction.is_none();
+        let sent = Observation::Copied { group: self.group, records, bytes, is_whole };
         let mut requests = self.packer.add(response.changes);
         let missing = &self.run.target.missing_groups;
         let Some(end) = response.end else {
@@ -209,7 +256,7 @@ impl Lane<'_> {
                 let left = lane.behind_records.map(|behind| behind.saturating_sub(records));
                 // A long cut may have more than was counted.
                 lane.behind_records = left.filter(|left| *left > 0 || !self.packer.is_streaming());
-                lane.problem = None;
+                lane.problem.take_if(|_| is_whole);
             });
             return Ok(());
         };
@@ -228,6 +275,9 @@ impl Lane<'_> {
         let indexes = self.writer.flush().await?;
         self.run.mirror.observe(sent);
         let requested = requested.pop_front().expect("only requested cuts are read");
+        if !is_whole {
+            return Ok(());
+        }
         let copied = Some(Copied {
             requested,
             age_ms: end.age_ms.filter(|_| !self.omitted.cursors),

@@ -11,6 +11,7 @@ mod lane;
 mod omissions;
 mod past;
 mod prover;
+mod restriction;
 mod writer;
 
 use std::{

@@ -50,7 +50,7 @@ impl Past {
 impl Run<'_> {
     /// Fails if any group of the source has gone back in time. A group that has lost nothing can't
     /// tell, and its applications may act on the wrong past. Lanes that open together share a check.
-    pub(super) async fn check_past(&self) -> Result<()> {
+    pub(super) async fn check_past(&self, patterns: &[String]) -> Result<()> {
         let asked = Instant::now();
         let mut checked = self.past.checked.lock().await;
         if self.source.groups == 1 || *checked >= Some(asked) {
@@ -62,8 +62,7 @@ impl Run<'_> {
         for group in 0..self.source.groups {
             let history = self.past.point(group).await;
             if history.is_some() && !self.source.missing_groups.contains(&group) {
-                let open =
-                    Open { group, patterns: self.key.patterns.clone(), history, ..Open::default() };
+                let open = Open { group, patterns: patterns.to_vec(), history, ..Open::default() };
                 exports.push(client.export(open, Vec::new()));
             }
         }

@@ -47,7 +47,11 @@ struct Stored {
 
 impl Stored {
     async fn read(site: &Client) -> Result<Self, Error> {
-        let (log, _) = site.describe_log(LOG, &Consistency::linearizable()).await?;
+        Self::read_with(site, &Consistency::linearizable()).await
+    }
+
+    async fn read_with(site: &Client, consistency: &Consistency) -> Result<Self, Error> {
+        let (log, _) = site.describe_log(LOG, consistency).await?;
         let (attributes, _) = attributes_of(&log);
         let given = attributes
             .iter()
@@ -78,8 +82,8 @@ impl Stored {
 pub(crate) struct Defaults(Mutex<Arc<BrokerSettings>>);
 
 impl Defaults {
-    pub async fn read(home: &Client) -> Result<Self, Error> {
-        Ok(Self(Mutex::new(Arc::new(Stored::read(home).await?.settings))))
+    pub async fn read(home: &Client, consistency: &Consistency) -> Result<Self, Error> {
+        Ok(Self(Mutex::new(Arc::new(Stored::read_with(home, consistency).await?.settings))))
     }
 
     /// How long a group without members keeps its offsets. A change takes up to [`REFRESH_EVERY`] to arrive.

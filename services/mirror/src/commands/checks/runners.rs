@@ -1,7 +1,7 @@
 //! The check that a link's runners may copy the logs that an extension adds.
 //!
-//! A site hides a link from a caller who may not replicate all of its logs. So such a runner would stop
-//! copying the old logs too.
+//! A runner that may not replicate all of a link's logs can write nothing to a copy. From a source, it
+//! copies the other logs, but without their cursors and without a proven age.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +24,8 @@ pub async fn refuse_extension(sites: &Sites, more: &[String]) -> Result<(), Fail
         return Ok(());
     }
     Err(Failure::refused(
-        "a runner of this link may not replicate the added logs, so it would stop copying all of \
-         them; nothing was changed",
+        "a runner of this link may not replicate the added logs, so the whole link would fall \
+         behind; nothing was changed",
     )
     .advise(format!("allow it with `{}`, and then repeat this command", grants.join(" && "))))
 }

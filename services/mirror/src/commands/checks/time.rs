@@ -68,7 +68,7 @@ impl Checks<'_> {
 
 /// Refuses to make a site's copies writable if it would delete records or rows at once.
 pub async fn refuse_expiry(client: &Client, name: &str) -> Result<(), Failure> {
-    let site = Site::read(client, name, true).await?;
+    let site = Site::read_available(client, name).await?;
     if keeps_ages(&site) {
         return Ok(());
     }
