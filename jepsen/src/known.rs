@@ -45,11 +45,6 @@ pub const UNDER_FAULTS: &[UnderFaults] = &[
         findings: SILENT_OUTAGE,
     },
     UnderFaults {
-        what: "a node starts with all of its groups or with none",
-        faults: &[Kind::DamagedGroups],
-        findings: &["no-progress", "no-alarm", "unrepaired"],
-    },
-    UnderFaults {
         what: "only the running command knows of a removal",
         faults: &[Kind::OverlappingCommands],
         findings: &["removal-incomplete"],

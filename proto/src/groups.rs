@@ -104,7 +104,7 @@ pub fn newest_map<'a>(
     statuses.filter_map(|status| status.placement.as_ref()).max_by_key(|map| map.revision)
 }
 
-/// Every group that these nodes run or have in their maps, in order.
+/// Every group that these nodes run, wait to repair, or have in their maps, in order.
 #[must_use]
 pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) -> Vec<Group<'a>> {
     let map = newest_map(statuses.clone());
@@ -115,6 +115,11 @@ pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) ->
     for status in statuses {
         for report in &status.groups {
             reports.entry(report.group).or_default().insert(status.node_id, report);
+        }
+        let damage = status.scrub.iter().flat_map(|scrub| &scrub.damage);
+        let unrepaired = damage.filter(|found| found.repaired_ms.is_none());
+        for number in unrepaired.filter_map(|found| found.group) {
+            reports.entry(number).or_default();
         }
     }
     reports.into_iter().map(|(number, reports)| join(number, reports, map, &answered)).collect()

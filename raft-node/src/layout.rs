@@ -45,6 +45,11 @@ impl KnownLayout {
         self.groups.fetch_max(u64::from(groups) << 32 | u64::from(heir), Ordering::AcqRel);
     }
 
+    /// Takes note of a group that has a replica on this node. Group 0 must have reported its share.
+    pub fn include(&self, group: GroupId) {
+        self.extend(group.0.saturating_add(1), self.get().heir());
+    }
+
     /// Resolves after a call of [`Self::learn`] that may concern a new group. For one task only.
     pub async fn changed(&self) {
         self.changed.notified().await;

@@ -2,7 +2,7 @@
 //! briefly for a network that comes up late, a host name that does not resolve yet, or a port that
 //! another process is about to release. While it waits it takes part in nothing.
 
-use std::{io, time::Duration};
+use std::{io, os::fd::AsFd, time::Duration};
 
 use quorate_tls::listen::{BACKLOG, reserve};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
@@ -80,6 +80,18 @@ impl Port {
             }
             runtime::sleep(PAUSE.min(left)).await;
         }
+    }
+
+    /// Another handle of the same socket. A server can be replaced through it without refusing a caller.
+    ///
+    /// # Errors
+    /// The process has too many open files.
+    pub(crate) fn duplicate(&self) -> Result<Self, Fatal> {
+        let Self { what, address, socket } = self;
+        let handle = socket.as_fd().try_clone_to_owned();
+        let handle = handle.map_err(|e| failed(what, address, &e, ExitCode::NotYet))?;
+        let socket = TcpSocket::from_std_stream(handle.into());
+        Ok(Self { what, address: address.clone(), socket })
     }
 
     /// Starts to listen. The runtime that this runs on will wake the task that accepts connections.

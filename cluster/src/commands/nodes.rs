@@ -5,7 +5,7 @@ use quorate_client::{
     Admin, Client, Endpoint, Error, ErrorKind, StatusResponse, placement::PlacementMap,
 };
 use quorate_kit::exit::Failure;
-use quorate_proto::v1 as wire;
+use quorate_proto::{groups::joined, v1 as wire};
 
 /// A node's answer.
 pub struct NodeAnswer {
@@ -27,12 +27,7 @@ pub fn placement(answers: &[NodeAnswer]) -> Option<&PlacementMap> {
 
 /// The numbers of the groups that these nodes know of, in order.
 pub fn groups(answers: &[NodeAnswer]) -> Vec<u32> {
-    let mut groups: Vec<u32> =
-        answered(answers).flat_map(|s| &s.groups).map(|group| group.group).collect();
-    groups.extend(0..placement(answers).map_or(0, PlacementMap::group_count));
-    groups.sort_unstable();
-    groups.dedup();
-    groups
+    joined(answered(answers)).iter().map(|group| group.number).collect()
 }
 
 /// The failure when none of these nodes answered.

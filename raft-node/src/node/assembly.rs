@@ -164,6 +164,32 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     seams: Seams<L>,
     salvaged: Option<BTreeMap<GroupId, Arc<GroupState>>>,
 ) -> Result<Assembly<L>, Fatal> {
+    let base = prepare(settings, seams, salvaged.is_some())?;
+    let first = base.parts.open(FIRST.into()).await?;
+    complete(base, Started { first, others: Vec::new() }, salvaged).await
+}
+
+/// The parts of a node that need no replica of group 0. They can run replicas, but serve no client.
+pub(super) struct Base<L = GroupLog> {
+    pub parts: Parts<L>,
+    pub peer_endpoint: PeerEndpoint,
+    pub repair: Arc<Repair>,
+    book: Arc<PeerBook>,
+    archive: Option<Arc<dyn Archive>>,
+}
+
+/// The replicas that run before a node is complete.
+pub(super) struct Started {
+    pub first: Arc<Replica>,
+    pub others: Vec<Arc<Replica>>,
+}
+
+/// The first half of [`assemble`].
+pub(super) fn prepare<L>(
+    settings: Settings,
+    seams: Seams<L>,
+    is_salvaged: bool,
+) -> Result<Base<L>, Fatal> {
     let Seams { transport, peer_stats, clock, consensus, edge, log_of, archive, handler } = seams;
     let (me, data_dir) = (&settings.me, &settings.data_dir);
     let clock = Arc::new(AgreedClock::new(me.node_id, clock));
@@ -209,26 +235,40 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         edge.clone(),
     ));
     // The simulation's faults change what a read returns, and leave no file to repair.
-    let repairs = salvaged.is_none() && !cfg!(feature = "simulation");
+    let repairs = !is_salvaged && !cfg!(feature = "simulation");
 
     let parts = Parts {
         repair: repairs.then(|| repair.clone()),
         settings,
         log_of,
-        layout: layout.clone(),
+        layout,
         handler,
         clock: clock.clone(),
         consensus,
         edge,
-        metrics: metrics.clone(),
-        host: host.clone(),
+        metrics,
+        host,
         peer_client: peer_client.clone(),
-        past_members: past_members.clone(),
+        past_members,
         freshness: NodeFreshness::start(clock.clone(), peer_client.clone()),
         failed: watch::Sender::new(None),
     };
+    Ok(Base { parts, peer_endpoint, repair, book, archive })
+}
+
+/// The second half, which starts the remaining replicas.
+pub(super) async fn complete<L: RaftLog + LogSize>(
+    Base { parts, peer_endpoint, repair, book, archive }: Base<L>,
+    Started { first, others }: Started,
+    salvaged: Option<BTreeMap<GroupId, Arc<GroupState>>>,
+) -> Result<Assembly<L>, Fatal> {
     let settings = &parts.settings;
-    let first = parts.open(FIRST.into()).await?;
+    let clock = parts.clock.clone();
+    let layout = parts.layout.clone();
+    let metrics = parts.metrics.clone();
+    let host = parts.host.clone();
+    let peer_client = parts.peer_client.clone();
+    let past_members = parts.past_members.clone();
     if first.group().members().nodes.is_empty() {
         clock.set_voters(settings.first_members.clone());
     }
@@ -248,6 +288,11 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     let replicas =
         Replicas::new(layout, host.builds().clone(), shown(FIRST).unwrap_or_else(|| first.clone()));
     let replicas = Arc::new(replicas);
+    let has_others = !others.is_empty();
+    for replica in others {
+        replicas.known.include(replica.group().id);
+        replicas.insert(replica);
+    }
     repair.serve(&host, &replicas);
     replicas.ids().skip(1).filter_map(shown).for_each(|replica| replicas.insert(replica));
     let placement = Arc::new(Placement {
@@ -308,6 +353,9 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     let groups = Arc::new(Groups::new(parts, context.clone()));
     if salvaged.is_none() {
         groups.host().await?;
+        if has_others {
+            groups.divide_budget().await;
+        }
         runtime::spawn(Groups::keep_hosting(Arc::downgrade(&groups)));
         runtime::spawn(dead_leaders::watch(Arc::downgrade(&context), host.hang_ups()));
         start_placement(&host, &placement);

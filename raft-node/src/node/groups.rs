@@ -17,6 +17,7 @@ use super::{
     Fatal,
     assembly::{Settings, storage},
     group_stopped, hosting, shares,
+    unopened::{Damaged, NotOpened, Repairing, Waiting},
 };
 use crate::{
     api::{access, context::Context},
@@ -45,7 +46,7 @@ use crate::{
         tail_cache::TailCache,
     },
     read::{read_index::ReadIndexer, reader::Reader, replica_freshness::NodeFreshness},
-    repair::{Repair, findings::Subject},
+    repair::{Repair, findings::Subject, unopened::Unopened},
     replicas::{FIRST, Replica},
     runtime::{self, Consensus, Edge},
     write::{
@@ -111,15 +112,40 @@ pub(super) struct Parts<L> {
 
 impl<L: RaftLog + LogSize> Parts<L> {
     /// Opens a group's state, starts its core on the group's thread, and lets peers reach it.
-    pub(super) async fn open(&self, replica: ReplicaId) -> Result<Arc<Replica>, Fatal> {
-        self.consensus.for_group(replica.group, self.open_replica(replica)).await
+    pub(super) async fn open(&self, replica: ReplicaId) -> Result<Arc<Replica>, NotOpened> {
+        self.consensus.for_group(replica.group, self.open_replica(replica, None)).await
     }
 
-    async fn open_replica(&self, replica: ReplicaId) -> Result<Arc<Replica>, Fatal> {
+    /// Begins to get a new state for a replica that [`Self::open`] has found damaged.
+    pub(super) fn begin_repair(&self, Damaged { replica, fatal }: Damaged) -> Repairing {
+        let repair = self.repair.clone().expect("invariant: damage is fatal where it can't be repaired");
+        let log = (self.log_of)(replica.group);
+        Repairing(self.edge.spawn(async move {
+            let replaced = repair.replace_unopened(replica, &log).await;
+            replaced.map_err(|why| Fatal { message: format!("{}. {why}", fatal.message), ..fatal })
+        }))
+    }
+
+    /// Opens a replica with its new state from `sources`. Damage to that state is fatal, because the
+    /// disk has just written it.
+    pub(super) async fn open_repaired(
+        &self,
+        replica: ReplicaId,
+        sources: &str,
+    ) -> Result<Arc<Replica>, Fatal> {
+        let open = self.open_replica(replica, Some(sources));
+        Ok(self.consensus.for_group(replica.group, open).await?)
+    }
+
+    async fn open_replica(
+        &self,
+        replica: ReplicaId,
+        repaired_from: Option<&str>,
+    ) -> Result<Arc<Replica>, NotOpened> {
         let id = replica.group;
         let Self { settings, clock, edge, metrics, .. } = self;
         let log = (self.log_of)(id);
-        let state = self.open_repaired(replica, &log).await?;
+        let state = self.open_usable_state(replica, &log, repaired_from).await?;
         let repair = self.repair.clone();
         let repairer = repair.map(|repair| edge.spawn(repair.repairer(state.clone(), log.clone())));
         let mut core = self.open_core(replica, state.clone(), log.clone()).await;
@@ -184,44 +210,54 @@ impl<L: RaftLog + LogSize> Parts<L> {
         Ok(Arc::new(replica))
     }
 
-    /// Opens a state with which the core can start, although it or the Raft log may be damaged.
-    async fn open_repaired(&self, replica: ReplicaId, log: &L) -> Result<Arc<GroupState>, Fatal> {
+    /// Opens a state with which the core can start, and purges the damaged entries that it has applied.
+    async fn open_usable_state(
+        &self,
+        replica: ReplicaId,
+        log: &L,
+        repaired_from: Option<&str>,
+    ) -> Result<Arc<GroupState>, NotOpened> {
         let id = replica.group;
         let opened = self.open_state(replica).await;
-        let Some(repair) = &self.repair else { return opened };
+        let Some(repair) = &self.repair else { return Ok(opened?) };
         let segments = log.in_segments();
-        let damaged = runtime::blocking(move || segments?.last_damaged_entry()).await.map(LogIndex);
-        let index = damaged.unwrap_or_default();
-        if damaged.is_some() {
+        let damaged_entry =
+            runtime::blocking(move || segments?.last_damaged_entry()).await.map(LogIndex);
+        let index = damaged_entry.unwrap_or_default();
+        if damaged_entry.is_some() {
             repair.findings.found(&Subject::RaftLog, &format!("entry {index} of group {id}"));
         }
-        let replace = |fatal: Fatal, own| async move {
+        let damaged = |fatal: Fatal, own| {
             repair.findings.found(&Subject::State(id), &fatal);
             let dir = self.settings.data_dir.join(identity::replica_dir(replica));
-            if let Err(why) = repair.replace_at_start(id, &dir, log, own, index).await {
-                let message = format!(
-                    "{}. It can't be repaired, because {why}. No data was dropped. Start the other \
-                     nodes, and then this one again. If that fails too, run `quorate-node rebuild`",
-                    fatal.message
-                );
-                return Err(Fatal { message, ..fatal });
-            }
-            self.open_state(replica).await
+            let replica = Unopened { group: id, dir, own, damaged_entry };
+            NotOpened::Damaged(Box::new(Damaged { replica, fatal }))
         };
         let state = match opened {
-            Err(fatal) if fatal.proven => replace(fatal, None).await?,
-            Ok(state) if state.store().applied().map(|at| at.index) < damaged => {
-                let own = state.store().view().ok();
-                drop(state);
-                let what = format!("the Raft log of group {id} is damaged");
-                replace(storage(&what, format!("entry {index}")).proven_if(true), own).await?
-            }
-            Ok(state) if damaged.is_some() => state,
-            opened => return opened,
+            Err(fatal) if fatal.proven => return Err(damaged(fatal, None)),
+            opened => opened?,
         };
-        let settled = Repair::settle_at_start(&state, log, damaged).await;
-        settled.map_err(|error| storage(&format!("the repair of group {id}"), error))?;
+        if state.store().applied().map(|at| at.index) < damaged_entry {
+            let what = format!("the Raft log of group {id} is damaged");
+            let fatal = storage(&what, format!("entry {index}")).proven_if(true);
+            return Err(damaged(fatal, state.store().view().ok().map(Arc::new)));
+        }
+        if damaged_entry.is_some() || repaired_from.is_some() {
+            let settled = Repair::settle_at_start(&state, log, damaged_entry).await;
+            settled.map_err(|error| storage(&format!("the repair of group {id}"), error))?;
+        }
+        if let Some(sources) = repaired_from {
+            let how = format!("the state was rebuilt from {sources}");
+            repair.findings.repaired(&Subject::State(id), &how);
+        }
         Ok(state)
+    }
+
+    /// Resolves when the core of a group has stopped unexpectedly.
+    pub(super) async fn failure(&self) -> Fatal {
+        let mut failed = self.failed.subscribe();
+        let first = failed.wait_for(Option::is_some).await.ok().and_then(|first| first.clone());
+        first.expect("invariant: the sender outlives this call")
     }
 
     async fn open_state(&self, replica: ReplicaId) -> Result<Arc<GroupState>, Fatal> {
@@ -326,12 +362,13 @@ pub struct Groups<L = GroupLog> {
     pub(super) context: Arc<Context>,
     /// The states of the groups that were stopped. Held during each start and stop.
     stopped: Mutex<BTreeMap<ReplicaId, (Weak<GroupState>, Weak<DirLease>)>>,
+    pub(super) waiting: Waiting,
 }
 
 impl<L: RaftLog + LogSize> Groups<L> {
     /// Takes over the replicas in the context's registry.
     pub(super) fn new(parts: Parts<L>, context: Arc<Context>) -> Self {
-        let this = Self { parts, context, stopped: Mutex::default() };
+        let this = Self { parts, context, stopped: Mutex::default(), waiting: Waiting::default() };
         this.context.replicas.running().iter().for_each(|replica| this.start_proposing(replica));
         this
     }
@@ -432,12 +469,11 @@ impl<L: RaftLog + LogSize> Groups<L> {
 
     /// Resolves when the core of a group has stopped unexpectedly.
     pub async fn failed(&self) -> Fatal {
-        let mut failed = self.parts.failed.subscribe();
-        let first = failed.wait_for(Option::is_some).await.ok().and_then(|first| first.clone());
-        first.expect("invariant: the sender outlives this call")
+        self.parts.failure().await
     }
 
-    /// Starts a group, unless it runs. Not safe to cancel.
+    /// Starts a group, unless it runs. A damaged replica waits for its repair instead, and the first call
+    /// after that starts it. Not safe to cancel.
     ///
     /// # Errors
     /// See [`GroupError`]. The group stays stopped.
@@ -456,11 +492,35 @@ impl<L: RaftLog + LogSize> Groups<L> {
             }
         };
         runtime::timeout(RELEASE, released).await.map_err(|_| GroupError::InUse(id))?;
-        let replica = self.parts.open(replica).await?;
+        let Some(replica) = self.open_unless_damaged(replica).await? else { return Ok(()) };
         self.start_proposing(&replica);
         replicas.insert(replica);
         tracing::info!(group = id.0, "the group was started");
         Ok(())
+    }
+
+    async fn open_unless_damaged(&self, replica: ReplicaId) -> Result<Option<Arc<Replica>>, Fatal> {
+        if let Some(repairing) = self.waiting.take_ended(replica) {
+            let sources = repairing.done().await?;
+            return self.parts.open_repaired(replica, &sources).await.map(Some);
+        } else if self.waiting.of(replica.group).is_some() {
+            return Ok(None);
+        }
+        match self.parts.open(replica).await {
+            Ok(opened) => Ok(Some(opened)),
+            Err(NotOpened::Failed(fatal)) => Err(fatal),
+            Err(NotOpened::Damaged(damaged)) => {
+                self.waiting.add(replica, self.parts.begin_repair(*damaged));
+                // Only the damaged state may have known of the latest split.
+                let found = runtime::in_place(|| identity::replicas_on_disk(self.data_dir()));
+                for on_disk in found.map_err(|e| storage("the data directory", e))? {
+                    if self.log(on_disk.group).state().vote.is_some() {
+ self.parts.layout.include(on_disk.group);
+}
+                }
+                Ok(None)
+            }
+        }
     }
 
     /// Stops a group, if it runs. New requests are refused with no effect; writes that were accepted

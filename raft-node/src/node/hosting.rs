@@ -29,10 +29,11 @@ use crate::{
     member::ReplicaId,
     membership::identity::{GROUPS_DIR, replica_dir, replicas_on_disk},
     raft::{compaction::LogSize, group::Role, log_storage::RaftLog},
+    repair::findings::Subject,
     runtime,
 };
 
-/// With placement, the time between checks for files that can be deleted.
+/// The time between checks for repairs that have ended, and with placement for files that can be deleted.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The number of replicas that have a directory, and at least `initial`. For budgets, before the states are open.
@@ -109,17 +110,30 @@ impl<L: RaftLog + LogSize> Groups<L> {
         let descent = replicas.known.parent_of(group);
         let parent =
             descent.and_then(|(parent, _)| Some(replicas.running_one(parent)?.group().clone()));
-        let inherited = parent.as_ref().map(|parent| parent.state().replica().generation);
-        let is_divided = parent
+        let mut inherited = parent.as_ref().map(|parent| parent.state().replica().generation);
+        let mut is_divided = parent
             .as_ref()
             .and_then(|parent| parent.state().share())
             .is_some_and(|share| share.has_added(group));
+        if let Some(damaged) = descent.and_then(|(parent, _)| self.waiting.of(parent)) {
+            // Without the parent's state, the child's directory is the evidence of the division.
+            let dir = self.data_dir().join(replica_dir(ReplicaId { group, ..damaged }));
+            inherited = Some(damaged.generation);
+            is_divided = dir.try_exists().map_err(|e| storage("the data directory", e))?;
+        }
         let wanted = match map.and_then(|map| map.group(group.0)) {
             Some(placed) => placed.generation_on(context.node_id),
             None if descent.is_none() => Some(0),
             None if is_divided => inherited,
             None => return Ok(()),
         };
+        if let Some(damaged) = self.waiting.of(group)
+            && wanted != Some(damaged.generation)
+        {
+            self.waiting.cancel(damaged).await;
+            let findings = &context.repair.findings;
+            findings.repaired(&Subject::State(group), "the replica has left this node");
+        }
         match replicas
             .running_one(group)
             .map(|replica| replica.group().state().replica().generation)
@@ -204,7 +218,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
         Ok(())
     }
 
-    /// Follows splits and the map, until the node stops.
+    /// Follows splits, the map and repairs, until the node stops.
     pub(super) async fn keep_hosting(this: Weak<Self>) {
         let Some(replicas) = this.upgrade().map(|this| this.context.replicas.clone()) else {
             return;
@@ -212,11 +226,12 @@ impl<L: RaftLog + LogSize> Groups<L> {
         let (mut maps, mut deleted) =
             (replicas.first().group().state().watch_placement(), BTreeSet::new());
         loop {
+            let has_waiting = this.upgrade().is_some_and(|this| !this.waiting.is_empty());
             tokio::select! {
                 biased;
                 () = replicas.known.changed() => {}
                 _ = maps.changed() => {}
-                () = runtime::next_beat(CHECK_EVERY), if replicas.placement().is_some() => {}
+                () = runtime::next_beat(CHECK_EVERY), if has_waiting || replicas.placement().is_some() => {}
             }
             let Some(this) = this.upgrade() else { return };
             let done = match this.host().await {

@@ -3,6 +3,7 @@
 //! - `running_node`: opens the node's files, in order: identity and lock, Raft log, states.
 //! - `assembly`: wires together the parts of a node; the simulation of whole clusters uses it as well.
 //! - `groups`: starts and stops its groups; `hosting`: which of them should run here.
+//! - `unopened`: the replicas that wait for a repair; `without_first`: the node while that of group 0 waits.
 //! - `bootstrap`: creates the cluster at its first start; `arrival`: logs the progress of a new node.
 //! - `rebuild`: discards the node's data, and gets a new place.
 //! - `salvage`: serves the data of a stopped node whose cluster has lost its majority.
@@ -44,7 +45,9 @@ mod shares;
 mod stalled;
 mod stop;
 mod systemd;
+mod unopened;
 mod vitals;
+mod without_first;
 
 use std::path::Path;
 
@@ -58,9 +61,10 @@ use crate::{
     disk::full,
     join::startup,
     listen::{self, ReservedPorts},
+    log_store::LogStore,
     membership::start,
     observe::exit::{ExitCode, Fatal},
-    peer::refusals::Refusal,
+    peer::{client::PeerClient, refusals::Refusal},
     raft::group::Stopped,
     runtime::{self, Edge},
     shutdown::Signals,
@@ -83,9 +87,6 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     // Before any file is opened.
     descriptors::raise();
     // Signals first, so that one during the start is not lost.
-    let no_signals = |e: std::io::Error| {
-        Fatal::new(ExitCode::Software, format!("can't install the signal handlers: {e}"))
-    };
     let mut signals = Signals::listen().map_err(no_signals)?;
     let systemd = Systemd::starting(&edge).await;
     let start = async {
@@ -104,7 +105,8 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         started = start => started?,
     };
     let creates = settled.creates.clone();
-    let parts = RunningNode::open(settled, edge.clone()).await?;
+    let opened = RunningNode::open(settled, edge.clone(), &ports, &mut signals).await?;
+    let Some(parts) = opened else { return Ok(()) };
     rebuild::automatic::forget(&parts.config.data_dir);
     let config = parts.config.clone();
     let servers = serve::start(&parts, &edge, ports).await?;
@@ -157,6 +159,10 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     Ok(())
 }
 
+fn no_signals(error: std::io::Error) -> Fatal {
+    Fatal::new(ExitCode::Software, format!("can't install the signal handlers: {error}"))
+}
+
 /// The fatal error of a node that a peer refuses to work with.
 fn refused_by_a_peer(config: &Config, refusal: &Refusal) -> Fatal {
     let Refusal { address, reason, message } = refusal;
@@ -199,16 +205,16 @@ fn group_stopped(group: impl std::fmt::Display, stopped: &Stopped) -> Fatal {
     }
 }
 
-/// Resolves when something that the node needs has failed.
-async fn watch(parts: &RunningNode) -> Fatal {
-    let mut failed = parts.log_store.failed();
+/// Resolves when no replica may continue: the Raft log has failed, or a peer has refused this node.
+async fn watch_log_and_peers(config: &Config, log_store: &LogStore, peers: &PeerClient) -> Fatal {
+    let mut failed = log_store.failed();
     let log = async {
         match failed.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
             Err(_) => "its thread has exited".to_owned(),
         }
     };
-    let mut refusals = parts.peer_client.refusals().subscribe();
+    let mut refusals = peers.refusals().subscribe();
     let refused = async {
         let all = refusals.wait_for(|all| all.values().any(|r| r.must_stop())).await;
         let refusal = all.ok().and_then(|all| all.values().find(|r| r.must_stop()).cloned());
@@ -218,13 +224,21 @@ async fn watch(parts: &RunningNode) -> Fatal {
             _ => std::future::pending().await,
         }
     };
+    tokio::select! {
+        biased;
+        why = log => log_failed(&why),
+        refusal = refused => refused_by_a_peer(config, &refusal),
+    }
+}
+
+/// Resolves when something that the node needs has failed.
+async fn watch(parts: &RunningNode) -> Fatal {
     let dialer = parts.peer_options.dialer.clone();
     let different = compare::until_different(parts.config.clone(), parts.context.clone(), dialer);
     let stuck = stalled::until_unwritable(&parts.context.replicas);
     tokio::select! {
         biased;
-        why = log => log_failed(&why),
-        refusal = refused => refused_by_a_peer(&parts.config, &refusal),
+        fatal = watch_log_and_peers(&parts.config, &parts.log_store, &parts.peer_client) => fatal,
         fatal = different => fatal,
         fatal = parts.groups.failed() => fatal,
         fatal = stuck => fatal,

@@ -57,7 +57,7 @@ const SHORT_PAUSE: Duration = Duration::from_millis(400);
 const PUBLISH_DELAY: Duration = Duration::from_millis(20);
 
 /// A start raises its number each time this has passed, so that older backups are recognised.
-const RENEW: Duration = Duration::from_secs(30);
+pub(super) const RENEW: Duration = Duration::from_secs(30);
 
 /// The parts of the node that are needed here.
 pub(super) struct Neighbours {
@@ -69,6 +69,17 @@ pub(super) struct Neighbours {
     pub monitor: Arc<Monitor>,
     pub reserve: Arc<Reserve>,
     pub context: Arc<Context>,
+}
+
+/// Raises the number of this start. The next Hellos carry it, unless it can't be written to disk.
+pub(super) async fn renew_start(config: &Config, client: &PeerClient) {
+    let me = client.me();
+    let Some(start) = me.start() else { return };
+    let dir = config.data_dir.clone();
+    match runtime::blocking(move || start::renew(&dir, start)).await {
+        Ok(start) => me.renewed(start),
+        Err(error) => tracing::warn!(%error, "can't write the number of this start"),
+    }
 }
 
 /// The result of a round.
@@ -122,7 +133,7 @@ impl Neighbours {
         loop {
             if renewed.elapsed() >= RENEW {
                 renewed = runtime::now();
-                self.renew().await;
+                renew_start(&self.config, &self.client).await;
             }
             let round = self.round(&reported).await;
             for answer in round.answers.values() {
@@ -138,18 +149,6 @@ impl Neighbours {
                 // Leaders have to know at once.
                 () = self.reserve.changed() => backoff.reset(),
             }
-        }
-    }
-
-    /// Raises the number of this start. The next Hellos carry it, unless it can't be written to
-    /// disk.
-    async fn renew(&self) {
-        let me = self.client.me();
-        let Some(start) = me.start() else { return };
-        let dir = self.config.data_dir.clone();
-        match runtime::blocking(move || start::renew(&dir, start)).await {
-            Ok(start) => me.renewed(start),
-            Err(error) => tracing::warn!(%error, "can't write the number of this start"),
         }
     }
 

@@ -3,15 +3,18 @@
 use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
 use quorate_state_machine::store::{Compression, StoreOptions};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Fatal,
-    assembly::{Assembly, Seams, Settings, assemble, storage},
+    assembly::{self, Assembly, Seams, Settings, Started, storage},
     bootstrap::{self, WaitsFor},
     compare,
     groups::Groups,
     hosting, log_space,
     neighbours::Neighbours,
+    unopened::NotOpened,
+    without_first::WithoutFirst,
 };
 use crate::{
     alarms::{Monitor, Sources, Watched},
@@ -23,6 +26,7 @@ use crate::{
     connections::descriptors::{self, Shares},
     disk::{reserve, volume::Volume},
     join::startup::Settled,
+    listen::ReservedPorts,
     log_store::{Durability, LogStore, OpenError, Options as LogOptions},
     member::{NodeAddress, NodeId},
     membership::{
@@ -43,7 +47,9 @@ use crate::{
         settings::Timing,
     },
     repair::node_files::NodeFiles,
+    replicas::FIRST,
     runtime::{self, Consensus, Edge},
+    shutdown::Signals,
 };
 
 /// Bytes that stay free after a snapshot was received, whatever is configured: installing it takes some.
@@ -78,7 +84,13 @@ pub(super) struct RunningNode {
 }
 
 impl RunningNode {
-    pub(super) async fn open(settled: Settled, edge: Edge) -> Result<Self, Fatal> {
+    /// `None` if a signal has stopped the node while it waited for the repair of group 0.
+    pub(super) async fn open(
+        settled: Settled,
+        edge: Edge,
+        ports: &ReservedPorts,
+        signals: &mut Signals,
+    ) -> Result<Option<Self>, Fatal> {
         let Settled { config, security, place, .. } = settled;
         let config = Arc::new(config);
         let started = runtime::now();
@@ -134,13 +146,28 @@ impl RunningNode {
         let reserve = settings.reserve.clone();
         runtime::spawn(log_space::run(log_store.space(), reserve.clone()));
         runtime::spawn(reserve.keep(config.data_dir.clone(), config.disk.reserve_bytes()));
+        let base = assembly::prepare(settings, seams, false)?;
+        let file_watch = edge.spawn(base.repair.clone().watch_files(files, log_store.clone()));
+        let is_open = CancellationToken::new();
+        let _on_return = is_open.clone().drop_guard();
+        let replicas = match base.parts.open(FIRST.into()).await {
+            Ok(first) => Started { first, others: Vec::new() },
+            Err(NotOpened::Failed(fatal)) => return Err(fatal),
+            Err(NotOpened::Damaged(damaged)) => {
+                let node = WithoutFirst { base: &base, config: &config, log_store: &log_store };
+                node.listen(ports, &security, &is_open)?;
+                let Some(replicas) = node.run(*damaged, signals).await? else { return Ok(None) };
+                replicas
+            }
+        };
         let Assembly { book, past_members, host, peer_client, peer_endpoint, groups, context } =
-            assemble(settings, seams).await?;
+            assembly::complete(base, replicas, None).await?;
         host.set_addresses({
             let (config, context) = (config.clone(), Arc::downgrade(&context));
             // Without a context the node is stopping.
             move |node| {
-                context.upgrade().map_or_else(Vec::new, |c| peer_addresses(&config, &c, node))
+                let Some(context) = context.upgrade() else { return Vec::new() };
+                peer_addresses(&config, &context.replicas.local_groups(), node)
             }
         });
         let rebuilt_ms = place.as_ref().and_then(|place| place.rebuilt_by_itself_ms);
@@ -149,9 +176,8 @@ impl RunningNode {
             let noted = runtime::blocking(move || past.note(&place.past_members)).await;
             noted.map_err(|e| storage("the list of past members", e))?;
         }
-        let file_watch = edge.spawn(context.repair.clone().watch_files(files, log_store.clone()));
         let monitor = watch(&config, &log_store, &context, &security, rebuilt_ms);
-        Ok(Self {
+        Ok(Some(Self {
             config,
             identity,
             log_store,
@@ -170,7 +196,7 @@ impl RunningNode {
             monitor,
             file_watch,
             started,
-        })
+        }))
     }
 
     pub(super) fn neighbours(&self) -> Neighbours {
@@ -284,8 +310,8 @@ fn watch(
 }
 
 /// The addresses of a node in the members lists, or in the configuration while there is no list.
-fn peer_addresses(config: &Config, context: &Context, node: NodeId) -> Vec<String> {
-    let lists: Vec<Members> = context.replicas.local_groups().iter().map(Group::members).collect();
+pub(super) fn peer_addresses(config: &Config, groups: &[Group], node: NodeId) -> Vec<String> {
+    let lists: Vec<Members> = groups.iter().map(Group::members).collect();
     if lists.iter().all(|list| list.nodes.is_empty()) {
         let configured = config.nodes.iter().filter(|listed| listed.id == node);
         return configured.map(|listed| listed.peer.clone()).collect();

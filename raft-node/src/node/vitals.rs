@@ -27,6 +27,7 @@ use crate::{
     observe::health::{GroupLag, GroupLeader, Health, NotReady, ShownAlarm},
     peer::stats::PeerStats,
     raft::group::Role,
+    repair::findings::Subject,
     replicas::{FIRST, Replica},
     runtime,
 };
@@ -81,6 +82,16 @@ impl NodeVitals {
             missing: MissingGroups::default(),
             began_empty: !parts.groups.fresh().is_empty(),
         }
+    }
+
+    /// The replica of a group, or why there is none.
+    fn replica(&self, group: GroupId) -> Result<Arc<Replica>, String> {
+        self.context.replicas.get(group).map_err(|absent| {
+            match self.context.repair.findings.open().contains(&Subject::State(group)) {
+                true => "its replica is damaged, and waits for a repair".to_owned(),
+                false => absent.to_string(),
+            }
+        })
     }
 
     /// A node that takes the place of another must not be ready before that one's replicas are rebuilt.
@@ -156,7 +167,7 @@ impl Health for NodeVitals {
         }
         let reasons = self.context.replicas.expected().into_iter().filter_map(|id| {
             let checked =
-                self.context.replicas.get(id).map_err(|why| why.to_string()).and_then(|replica| {
+                self.replica(id).and_then(|replica| {
                     let (vitals, contact) = (replica.group().vitals(), replica.contact.age());
                     readiness::check(&vitals, self.context.node_id, contact, self.max_contact_age)
                 });

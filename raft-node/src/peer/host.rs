@@ -46,7 +46,7 @@ pub struct HostTable {
     /// Looks up whether a node was removed, once the groups are running.
     removed: OnceLock<Box<Removed>>,
     /// Looks up a node's peer addresses in the members lists.
-    addresses: OnceLock<Box<Addresses>>,
+    addresses: RwLock<Option<Box<Addresses>>>,
     /// The number of groups that the cluster was created with.
     initial_groups: u32,
     /// The groups that are running, by number.
@@ -65,7 +65,7 @@ impl HostTable {
     #[must_use]
     pub fn new(initial_groups: u32, peer_address: String, client_address: String) -> Self {
         let (fresh, nodes, groups) = Default::default();
-        let (builds, removed, addresses) = (Arc::default(), OnceLock::new(), OnceLock::new());
+        let (builds, removed, addresses) = (Arc::default(), OnceLock::new(), RwLock::default());
         Self {
             clock: OnceLock::new(),
             client_address,
@@ -185,12 +185,8 @@ impl HostTable {
 
     /// Sets how to look up the peer addresses of a node. Certificates that name no node are checked
     /// against these addresses.
-    ///
-    /// # Panics
-    /// On the second call.
     pub fn set_addresses(&self, of: impl Fn(NodeId) -> Vec<String> + Send + Sync + 'static) {
-        let first = self.addresses.set(Box::new(of)).is_ok();
-        assert!(first, "invariant: a node puts its groups together once");
+        *self.addresses.write() = Some(Box::new(of));
     }
 
     /// Sets the groups of which the disk holds neither vote nor entry.
@@ -228,7 +224,7 @@ impl HostTable {
 
     /// The peer addresses that the members lists have for `node`.
     pub(super) fn addresses(&self, node: NodeId) -> Vec<String> {
-        self.addresses.get().map_or_else(Vec::new, |of| of(node))
+        self.addresses.read().as_ref().map_or_else(Vec::new, |of| of(node))
     }
 
     /// This node's `host:port` for clients.

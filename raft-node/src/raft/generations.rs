@@ -93,6 +93,12 @@ pub fn current(dir: &Path) -> io::Result<PathBuf> {
     Ok(path)
 }
 
+/// Whether a replica's directory has had a state since it was created or emptied.
+#[must_use]
+pub fn has_state(dir: &Path) -> bool {
+    dir.join(CURRENT).exists()
+}
+
 /// Data that proves there once was a `CURRENT`: anything but an empty directory at `first`.
 fn earlier_data(dir: &Path, first: &Path) -> io::Result<Option<PathBuf>> {
     for (_, state) in numbered(dir, STATE_PREFIX)? {

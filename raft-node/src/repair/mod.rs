@@ -10,7 +10,7 @@
 //! - `sources`: gets intact batches from this replica, its peers or the archive.
 //! - `remaining`: verifies the replicas that remain, before another one is dropped.
 //! - `reads`: serves a reader that has met damage.
-//! - `start`: repairs what would keep a replica from starting.
+//! - `unopened`: has `replacement` make the state for a replica that can't start without a new one.
 //!
 //! A repair is local. It changes neither the members, nor a vote, nor what any replica has applied.
 //! Nothing is dropped before its replacement is complete, verified and durable.
@@ -26,7 +26,7 @@ mod repairer;
 mod replacement;
 pub mod scrub;
 mod sources;
-mod start;
+pub mod unopened;
 
 use std::{
     io,

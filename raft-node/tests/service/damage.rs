@@ -6,6 +6,7 @@ mod lost;
 mod readers;
 mod rows;
 mod starts;
+mod unopened;
 
 use std::{
     fs::{self, File},

@@ -213,6 +213,15 @@ mod tests {
     }
 
     #[test]
+    fn a_group_that_no_node_can_open_is_a_problem() {
+        use quorate_proto::admin::v1::{DamageReport, ScrubStatus};
+        let mut node = up(1, &[(Role::Leader, 1, 1)]);
+        let damage = vec![DamageReport { group: Some(1), ..Default::default() }];
+        node.status.as_mut().unwrap().scrub = Some(ScrubStatus { damage, ..Default::default() });
+        assert_eq!(problems(&[node]), ["group 1 has no leader among the nodes that answered"]);
+    }
+
+    #[test]
     fn problems_are_listed() {
         let followers = [(Role::Follower, 1, 1)];
         assert_eq!(problems(&[up(1, &[(Role::Leader, 1, 1)]), up(2, &followers)]), [""; 0]);

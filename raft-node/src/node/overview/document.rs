@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     alarms::{
+        alarm::AlarmKind,
         archives::Archive,
         links::{self, Link},
     },
@@ -213,7 +214,14 @@ fn standings(
     alarms: &[ShownAlarm],
 ) -> Vec<verdict::Group> {
     let full = verdict::full_nodes(alarms);
-    let standings = groups.iter().filter(|group| !group.voters.is_empty()).map(|group| {
+    // If no replica of a group can be opened, its members are unknown.
+    let is_damaged = |number: u32| {
+        let name = AlarmKind::DataDamaged.name();
+        alarms.iter().any(|alarm| alarm.name == name && alarm.group == Some(number))
+    };
+    let existing =
+        groups.iter().filter(|group| !group.voters.is_empty() || is_damaged(group.number));
+    let standings = existing.map(|group| {
         let lags = |node: &NodeId| is_behind(group, *node) || verdict::is_stalled(alarms, *node);
         let mut behind = group.voters.iter().copied().filter(lags);
         verdict::Group {

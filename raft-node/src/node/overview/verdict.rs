@@ -131,12 +131,13 @@ pub(super) fn summarize(
     {
         let gone = lost.voters - lost.up;
         let verb = if gone == 1 { "is" } else { "are" };
-        let cause = match missing {
-            _ if groups.iter().all(|group| group.has_logs) => {
-                format!("{gone} of {} nodes {verb} down", lost.voters)
-            }
-            [] => format!("group {} has no majority", lost.number),
-            _ => down(now_ms, missing),
+        // Nodes that are up may lack a replica.
+        let cause = if gone == 0 || missing.is_empty() {
+            format!("group {} has no majority", lost.number)
+        } else if groups.iter().all(|group| group.has_logs) {
+            format!("{gone} of {} nodes {verb} down", lost.voters)
+        } else {
+            down(now_ms, missing)
         };
         return because("critical", &cause, &appends_fail);
     }

@@ -6,7 +6,7 @@ fn first_segment(scene: &Scene, n: usize) -> PathBuf {
     files(&scene.cluster.data_dir(n).join("log"), "seg").into_iter().min().expect("a segment")
 }
 
-fn flip(path: &Path, at: u64) {
+pub(super) fn flip(path: &Path, at: u64) {
     let file = File::options().read(true).write(true).open(path).expect("a file");
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).expect("a read");
