@@ -484,3 +484,36 @@ async fn deleting_large_rows_frees_a_full_disk() {
 async fn deleting_small_rows_frees_a_full_disk() {
     deleting_rows_frees_a_full_disk(950).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_read_of_deleted_records_does_not_keep_the_disk_full() {
+    const RECORDS: u64 = 200;
+    let cluster = Cluster::on_disk(1);
+    let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
+    let cluster = cluster.started(SETTINGS).await;
+    cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
+    let mut logs = cluster.logs(0);
+    create(&mut logs, "a").await;
+    let value = quorate_local::noise(0, 500_000);
+    for _ in 0..RECORDS {
+        append(&mut logs, "a", &[&value]).await;
+    }
+    disk.keep_nearly_full().await;
+    append_until_full(&cluster).await;
+
+    let mut reader = cluster.logs(0);
+    let mut stalled = reader.read(all("a", Level::Eventual)).await.expect("a read").into_inner();
+    let trim = TrimLogRequest { name: "a".to_owned(), before_offset: RECORDS, ..Default::default() };
+    logs.trim_log(trim).await.expect("a trim");
+    append_until_taken(&cluster, "last").await;
+
+    let mut received = 0;
+    let end = loop {
+        match stalled.message().await {
+            Ok(Some(message)) => received += message.batches.len(),
+            end => break end,
+        }
+    };
+    let error = refused(end, ErrorKind::Unavailable);
+    assert!(error.retryable && error.message.ends_with(&format!("offset {received}")), "{error:?}");
+}

@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
 
-use quorate_proto::v1::{CallRead, ReadRequest, ReadResponse};
+use quorate_proto::v1::{CallRead, ErrorKind, ReadRequest, ReadResponse};
 use quorate_state_machine::{
     outcome::LogDescription,
     store::ReadView,
@@ -79,7 +79,11 @@ fn send(
         let mut message = Ok(first);
         loop {
             if taken.elapsed() >= RENEW_VIEW {
-                state = view_with(&replica, &log, cursor.next).unwrap_or(state);
+                match view_with(&replica, &log, cursor.next) {
+                    Some(current) => state = current,
+                    None if context.disk.reserve.is_full() => break,
+                    None => {}
+                }
                 taken = runtime::now();
             }
             let Ok(slot) = runtime::timeout(RENEW_VIEW, sender.reserve()).await else { continue };
@@ -97,13 +101,30 @@ fn send(
                 .map(|batches| ReadResponse { batches, ..ReadResponse::default() })
                 .map_err(ApiError::into_status);
         }
+        // The caller may take any time to accept the last messages.
+        drop((state, replica));
+        let is_last = message.is_err() || cursor.done();
+        if sender.send(message).await.is_ok() && !is_last {
+            // The caller may have gone.
+            let _ = sender.send(Err(ended_for_space(cursor.next).into_status())).await;
+        }
     });
     Ok((stream_of(receiver), header))
 }
 
+/// It is retryable, because only a new read finds out whether the records were deleted, archived or moved.
+fn ended_for_space(next: Offset) -> ApiError {
+    let why = format!(
+        "this node's disk is full, so it has ended a slow read that kept deleted records there. \
+         Read again from offset {next}"
+    );
+    ApiError::of(ErrorKind::Unavailable, why)
+}
+
 /// A current view, if it still has the records of `log` from `next` on. Records never change, so a read can continue
-/// there. After an error the read keeps its view, which is as good.
+/// there.
 fn view_with(replica: &Replica, log: &LogDescription, next: Offset) -> Option<ReadView> {
+    replica.check_present().ok()?;
     let view = replica.group().view().ok()?;
     let now = view.log(&log.name).ok()??;
     (now.incarnation == log.incarnation && now.start_offset <= next).then_some(view)
