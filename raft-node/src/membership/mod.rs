@@ -3,6 +3,7 @@
 //! - `identity`: the file that ties a data directory to one replica of one cluster, and the lock
 //!   that ties it to one process.
 //! - `start`: the number of each start, which distinguishes a disk from its copies.
+//! - `second_copy`: replaces a damaged file of that number, or of the peers' disks.
 //! - `bootstrap`: when a node creates the cluster.
 //! - `place`: the id and members that a node got when it joined by name or was rebuilt.
 //! - `founding`: keeps a node that has lost its disk from creating its cluster again.
@@ -20,4 +21,5 @@ pub mod identity;
 pub mod past;
 pub mod place;
 pub mod remembered;
+pub(crate) mod second_copy;
 pub mod start;

@@ -13,11 +13,14 @@ use std::{fs, io, path::Path};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::identity::IdentityError;
+use super::{identity::IdentityError, second_copy};
 use crate::durable;
 
 /// File name inside the data directory.
 pub const FILE: &str = "start.json";
+
+/// The name of its second copy.
+pub const COPY: &str = "start.json.copy";
 
 /// Name of the file that prevents a start, and contains the reason.
 const BARRED: &str = "COPIED";
@@ -60,20 +63,32 @@ pub fn begin(dir: &Path) -> Result<Start, IdentityError> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(source) => return Err(IdentityError::Io { path: barred, source }),
     }
+    let start = Start { number: last_number(dir)? + 1, nonce: Uuid::new_v4() };
+    write(dir, start).map_err(|source| IdentityError::Io { path: dir.join(FILE), source })?;
+    Ok(start)
+}
+
+/// Too low a number only makes the peers refuse this node, while too high a one would get an old backup
+/// accepted. So nothing is added to the second copy's number, and that copy never overrules a readable
+/// file: it may be left from before a backup was put back.
+fn last_number(dir: &Path) -> Result<u64, IdentityError> {
     let path = dir.join(FILE);
-    let last = match fs::read(&path) {
-        Ok(bytes) => {
-            read(&bytes).map_err(|why| IdentityError::Damaged { path: path.clone(), why })?.number
-        }
+    let without_copy = match durable::read(&path) {
+        Ok(Some(bytes)) => match read(&bytes) {
+            Ok(last) => return Ok(last.number),
+            Err(why) => Err(IdentityError::Damaged { path, why }),
+        },
         // The first start, or the first of a build that numbers them.
-        Err(e) if e.kind() == io::ErrorKind::NotFound => 0,
-        Err(source) => return Err(IdentityError::Io { path, source }),
-    };
-    let start = Start { number: last + 1, nonce: Uuid::new_v4() };
-    match write(dir, start) {
-        Ok(()) => Ok(start),
+        Ok(None) => Ok(0),
         Err(source) => Err(IdentityError::Io { path, source }),
-    }
+    };
+    let copy = second_copy::read(&dir.join(COPY)).and_then(|bytes| read(&bytes).ok());
+    let Some(last) = copy else { return without_copy };
+    tracing::warn!(
+        "{FILE} is damaged or missing, and is restored from {COPY}; check the disk. If that copy \
+         is outdated, the other nodes refuse this one as an old backup"
+    );
+    Ok(last.number)
 }
 
 /// Raises the number of the running start; durable on return.
@@ -110,10 +125,12 @@ fn write(dir: &Path, start: Start) -> io::Result<()> {
             if matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
                 && path.try_exists()? =>
         {
-            durable::overwrite(&path, &text)
+            durable::overwrite(&path, &text)?;
         }
-        written => written,
+        written => written?,
     }
+    second_copy::write(&dir.join(COPY), &text);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -161,6 +178,28 @@ mod tests {
         assert!(error.contains("COPIED") && error.contains("it is a copy"), "{error}");
         fs::remove_file(dir.path().join(BARRED)).unwrap();
         assert_eq!(begin(dir.path()).unwrap().number, first.number + 1, "no number was used up");
+    }
+
+    #[test]
+    fn the_second_copy_continues_with_exactly_the_next_number() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        renew(dir.path(), begin(dir.path()).unwrap()).unwrap();
+        fs::write(&path, "damaged").unwrap();
+        assert_eq!(begin(dir.path()).unwrap().number, 3);
+        fs::remove_file(&path).unwrap();
+        assert_eq!(begin(dir.path()).unwrap().number, 4);
+        assert_eq!(read(&fs::read(&path).unwrap()).unwrap().number, 4);
+    }
+
+    #[test]
+    fn starts_of_a_release_without_the_second_copy_count() {
+        let dir = tempfile::tempdir().unwrap();
+        begin(dir.path()).unwrap();
+        let outdated = fs::read(dir.path().join(COPY)).unwrap();
+        begin(dir.path()).unwrap();
+        fs::write(dir.path().join(COPY), outdated).unwrap();
+        assert_eq!(begin(dir.path()).unwrap().number, 3);
     }
 
     #[test]

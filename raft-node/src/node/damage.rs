@@ -225,7 +225,8 @@ impl Steps {
             let Some(replica) = self.context.replicas.running_one(group) else {
                 let map = self.context.replicas.placement();
                 let placed = map.as_ref().and_then(|map| map.group(group.0));
-                if placed.is_some_and(|placed| placed.generation_on(self.context.node_id).is_none()) {
+                if placed.is_some_and(|placed| placed.generation_on(self.context.node_id).is_none())
+                {
                     findings.repaired(&subject, "the replica has left this node");
                 }
                 continue;

@@ -118,7 +118,8 @@ impl<L: RaftLog + LogSize> Parts<L> {
 
     /// Begins to get a new state for a replica that [`Self::open`] has found damaged.
     pub(super) fn begin_repair(&self, Damaged { replica, fatal }: Damaged) -> Repairing {
-        let repair = self.repair.clone().expect("invariant: damage is fatal where it can't be repaired");
+        let repair =
+            self.repair.clone().expect("invariant: damage is fatal where it can't be repaired");
         let log = (self.log_of)(replica.group);
         Repairing(self.edge.spawn(async move {
             let replaced = repair.replace_unopened(replica, &log).await;
@@ -515,8 +516,8 @@ impl<L: RaftLog + LogSize> Groups<L> {
                 let found = runtime::in_place(|| identity::replicas_on_disk(self.data_dir()));
                 for on_disk in found.map_err(|e| storage("the data directory", e))? {
                     if self.log(on_disk.group).state().vote.is_some() {
- self.parts.layout.include(on_disk.group);
-}
+                        self.parts.layout.include(on_disk.group);
+                    }
                 }
                 Ok(None)
             }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
@@ -14,16 +14,22 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{identity::Mismatch, known_starts::KnownStarts};
-use crate::{durable, member::NodeId};
+use crate::{disk::full::is_disk_full, durable, member::NodeId, membership::second_copy};
 
 /// File name inside the data directory.
 pub const FILE: &str = "peers.json";
+
+/// The name of its second copy.
+pub const COPY: &str = "peers.json.copy";
 
 /// Maximum number of ids in a book, so that callers with made-up ids can't grow it without limit. A
 /// cluster uses a handful, and one more for each disk that it has lost.
 pub const MAX_NODES: usize = 1024;
 
 const FORMAT: u32 = 1;
+
+/// The disk of each node.
+type Pins = BTreeMap<NodeId, [u8; 16]>;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -70,23 +76,16 @@ pub struct PeerBook {
     /// `None`: in memory only (tests).
     path: Option<PathBuf>,
     /// The content of the file. Only grows.
-    pinned: RwLock<BTreeMap<NodeId, [u8; 16]>>,
+    pinned: RwLock<Pins>,
     /// Held by the one writer; lookups continue during its fsync.
     writing: Mutex<()>,
     starts: KnownStarts,
 }
 
 impl PeerBook {
-    /// Opens the book in `data_dir`; a missing file is an empty book.
+    /// Opens the book in `data_dir`, and repairs either of its files from the other. Without both, it is empty.
     pub fn open(data_dir: &Path) -> Result<Self, BookError> {
         let path = data_dir.join(FILE);
-        let pinned = match fs::read(&path) {
-            Ok(bytes) => {
-                read(&bytes).map_err(|why| BookError::Damaged { path: path.clone(), why })?
-            }
-            Err(e) if e.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(source) => return Err(BookError::Io { path, source }),
-        };
         let starts = KnownStarts::open(data_dir).map_err(|source| {
             let path = data_dir.join(super::known_starts::FILE);
             match source.kind() {
@@ -96,6 +95,7 @@ impl PeerBook {
                 _ => BookError::Io { path, source },
             }
         })?;
+        let pinned = load(&path, &starts)?;
         Ok(Self { path: Some(path), pinned: RwLock::new(pinned), writing: Mutex::new(()), starts })
     }
 
@@ -150,7 +150,40 @@ impl PeerBook {
     }
 }
 
-fn read(bytes: &[u8]) -> Result<BTreeMap<NodeId, [u8; 16]>, String> {
+fn load(path: &Path, starts: &KnownStarts) -> Result<Pins, BookError> {
+    let copy = second_copy::read(&path.with_file_name(COPY));
+    let copy = copy.and_then(|bytes| read(&bytes).ok()).unwrap_or_default();
+    // Every release pins a node before it records a start, so the starts reveal an outdated copy.
+    let met = starts.all();
+    let is_complete = !met.is_empty() && met.keys().all(|node| copy.contains_key(node));
+    let bytes = durable::read(path);
+    let bytes = bytes.map_err(|source| BookError::Io { path: path.to_owned(), source })?;
+    let original = match bytes.as_deref().map(read) {
+        Some(Ok(pinned)) => pinned,
+        Some(Err(why)) if !is_complete => {
+            return Err(BookError::Damaged { path: path.to_owned(), why });
+        }
+        Some(Err(_)) | None => Pins::new(),
+    };
+    // A pin never changes, so where the two differ, the one with the checksum is right.
+    let mut pinned = original.clone();
+    pinned.retain(|_, disk| !copy.values().any(|known| known == disk));
+    pinned.extend(&copy);
+    if pinned != original {
+        tracing::warn!("{FILE} is damaged or missing, and is restored from {COPY}; check the disk");
+    }
+    if pinned != original || pinned != copy {
+        match write(path, &pinned) {
+            Ok(()) => {}
+            // A node must start on a full disk, and the next start gets the same result.
+            Err(error) if is_disk_full(&error) => tracing::warn!(%error, "can't write {FILE}"),
+            Err(source) => return Err(BookError::Io { path: path.to_owned(), source }),
+        }
+    }
+    Ok(pinned)
+}
+
+fn read(bytes: &[u8]) -> Result<Pins, String> {
     let stored: Stored = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
     if stored.format != FORMAT {
         return Err(format!("format {} is not {FORMAT}", stored.format));
@@ -158,15 +191,59 @@ fn read(bytes: &[u8]) -> Result<BTreeMap<NodeId, [u8; 16]>, String> {
     Ok(stored.peers.into_iter().map(|(node, uuid)| (node, uuid.into_bytes())).collect())
 }
 
-fn write(path: &Path, pinned: &BTreeMap<NodeId, [u8; 16]>) -> io::Result<()> {
+fn write(path: &Path, pinned: &Pins) -> io::Result<()> {
     let peers = pinned.iter().map(|(node, uuid)| (*node, Uuid::from_bytes(*uuid))).collect();
     let json = serde_json::to_vec_pretty(&Stored { format: FORMAT, peers })?;
-    durable::replace(path, &json)
+    durable::replace(path, &json)?;
+    second_copy::write(&path.with_file_name(COPY), &json);
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+    use crate::{member::NodeAddress, membership::start::Start, peer::known_starts::KnownStart};
+
+    /// Records what a first Hello of `node` does.
+    fn meet(dir: &Path, node: u8) {
+        let book = PeerBook::open(dir).unwrap();
+        book.pin(node.into(), [node; 16], 1).unwrap();
+        let start = Start { number: 1, nonce: Uuid::nil() };
+        book.starts().record(node.into(), KnownStart { start, address: NodeAddress::default() });
+    }
+
+    #[test]
+    fn either_file_is_repaired_from_the_other() {
+        let dir = tempfile::tempdir().unwrap();
+        meet(dir.path(), 2);
+        for path in [FILE, COPY].map(|name| dir.path().join(name)) {
+            let intact = fs::read_to_string(&path).unwrap();
+            for (right, wrong) in [("{", "?"), ("-0202-", "-0302-"), ("\"2\"", "\"6\"")] {
+                fs::write(&path, intact.replace(right, wrong)).unwrap();
+                let book = PeerBook::open(dir.path()).unwrap();
+                assert_eq!(book.known(2), Some([2; 16]), "{wrong}");
+                assert_eq!(fs::read_to_string(&path).unwrap(), intact, "{wrong}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_pin_of_a_release_without_the_second_copy_is_forgotten() {
+        let dir = tempfile::tempdir().unwrap();
+        let [original, copy] = [FILE, COPY].map(|name| dir.path().join(name));
+        meet(dir.path(), 2);
+        let outdated = fs::read(&copy).unwrap();
+        meet(dir.path(), 3);
+        fs::write(&copy, &outdated).unwrap();
+        assert_eq!(PeerBook::open(dir.path()).unwrap().known(3), Some([3; 16]));
+        assert_ne!(fs::read(&copy).unwrap(), outdated);
+
+        fs::write(&copy, &outdated).unwrap();
+        fs::write(original, "damaged").unwrap();
+        assert!(matches!(PeerBook::open(dir.path()), Err(BookError::Damaged { .. })));
+    }
 
     #[test]
     fn a_pin_survives_reopening_and_never_changes() {

@@ -17,11 +17,13 @@ use crate::{
     peer::{book, known_starts},
 };
 
-const FILES: [&str; 8] = [
+const FILES: [&str; 10] = [
     // Before the identity: with that alone, a start would accept an empty Raft log.
     identity::LOG_BEGUN,
     start::FILE,
+    start::COPY,
     book::FILE,
+    book::COPY,
     known_starts::FILE,
     past::FILE,
     place::FILE,

@@ -503,7 +503,8 @@ async fn a_stalled_read_of_deleted_records_does_not_keep_the_disk_full() {
 
     let mut reader = cluster.logs(0);
     let mut stalled = reader.read(all("a", Level::Eventual)).await.expect("a read").into_inner();
-    let trim = TrimLogRequest { name: "a".to_owned(), before_offset: RECORDS, ..Default::default() };
+    let trim =
+        TrimLogRequest { name: "a".to_owned(), before_offset: RECORDS, ..Default::default() };
     logs.trim_log(trim).await.expect("a trim");
     append_until_taken(&cluster, "last").await;
 

@@ -83,7 +83,8 @@ async fn refuse_clients(acceptor: Acceptor, stop: CancellationToken) {
         ApiError::of(ErrorKind::Unavailable, REFUSAL).into_status().into_http::<axum::body::Body>()
     });
     let server = Server::builder().add_routes(routes.into());
-    let served = server.serve_with_incoming_shutdown(acceptor.into_stream(), stop.cancelled_owned());
+    let served =
+        server.serve_with_incoming_shutdown(acceptor.into_stream(), stop.cancelled_owned());
     if let Err(error) = served.await {
         tracing::error!(%error, "the client listener failed; it is opened again after the repair");
     }

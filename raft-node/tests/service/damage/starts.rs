@@ -61,3 +61,21 @@ async fn small_files_without_a_checksum_do_not_prevent_a_start() {
         scene.serves(n).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn second_copies_let_a_node_start_but_not_its_old_backup() {
+    let mut scene = Scene::start(BLOB, NO_SCRUB).await;
+    scene.append(1).await;
+    scene.cluster.stop(0).await;
+    let backup = scene.cluster.copy(0);
+    for n in [0, backup] {
+        flip(&scene.cluster.data_dir(n).join("start.json"), 0);
+        flip(&scene.cluster.data_dir(n).join("peers.json"), 0);
+    }
+    scene.cluster.run(0);
+    scene.serves(0).await;
+    scene.cluster.stop(0).await;
+    scene.cluster.run(backup);
+    let (code, last) = scene.cluster.ended(backup).await;
+    assert!(code == Some(78) && last.contains("an old one that was put back"), "{code:?} {last}");
+}
