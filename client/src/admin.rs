@@ -171,6 +171,29 @@ impl Admin {
         Ok(call!(self.change_members(request))?.members.unwrap_or_default())
     }
 
+    /// Adds, removes or replaces nodes in all groups. It returns the members of group 0 as soon as
+    /// the request is recorded. The groups change in the background; see [`Self::member_goals`].
+    ///
+    /// # Errors
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
+    /// - [`Invalid`](crate::ErrorKind::Invalid) as for [`Self::add_learner`] and
+    ///   [`Self::change_members`]
+    /// - [`Conflict`](crate::ErrorKind::Conflict) with placement; use [`Self::change_placement`]
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run version 0.10.0
+    pub async fn set_member_goals(&self, request: wire::SetMemberGoalsRequest) -> Result<Members> {
+        Ok(call!(self.set_member_goals(request))?.members.unwrap_or_default())
+    }
+
+    /// Reports the nodes that are still being added or removed, and what each waits for.
+    ///
+    /// # Errors
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
+    /// - [`Conflict`](crate::ErrorKind::Conflict) with placement; use [`Self::placement`]
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs a version before 0.10.0
+    pub async fn member_goals(&self) -> Result<wire::GetMemberGoalsResponse> {
+        call!(self.get_member_goals(wire::GetMemberGoalsRequest {}))
+    }
+
     /// Raises the format level of `group` to the highest that every member supports, and returns
     /// it. The level can't be lowered again.
     ///

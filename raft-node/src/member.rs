@@ -95,6 +95,37 @@ pub struct Listed {
     /// Never in group 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placed: Option<Placed>,
+    /// Only in group 0, without placement, and from format level 15 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub goal: Option<Goal>,
+}
+
+/// What the operator wants of a member. It is recorded until all groups comply (docs/adr/0009).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Goal {
+    /// A voter in every group.
+    Vote,
+    /// A learner in every group.
+    Read,
+    /// In no group.
+    Leave,
+    /// In no group, and this node gets its votes.
+    YieldTo(NodeId),
+    /// The operator has taken over with calls for single groups, so the cluster leaves it alone.
+    Withdrawn,
+}
+
+impl Goal {
+    #[must_use]
+    pub fn is_arrival(self) -> bool {
+        matches!(self, Self::Vote | Self::Read)
+    }
+
+    #[must_use]
+    pub fn is_departure(self) -> bool {
+        matches!(self, Self::Leave | Self::YieldTo(_))
+    }
 }
 
 /// How a node joined by its name.
@@ -130,6 +161,22 @@ pub fn host_of(address: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn goals_keep_their_stored_form() {
+        for (goal, stored) in [
+            (Goal::Vote, r#""vote""#),
+            (Goal::Read, r#""read""#),
+            (Goal::Leave, r#""leave""#),
+            (Goal::YieldTo(4), r#"{"yield_to":4}"#),
+            (Goal::Withdrawn, r#""withdrawn""#),
+        ] {
+            let listed = Listed { goal: Some(goal), ..Listed::default() };
+            let text = format!(r#"{{"peer":"","client":"","goal":{stored}}}"#);
+            assert_eq!(serde_json::to_string(&listed).unwrap(), text);
+            assert_eq!(serde_json::from_str::<Listed>(&text).unwrap(), listed);
+        }
+    }
 
     #[test]
     fn builds_with_and_without_names_read_each_other() {

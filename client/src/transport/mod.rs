@@ -527,6 +527,26 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "raise_level"))
     }
 
+    /// `AdminService.SetMemberGoals`.
+    async fn set_member_goals(
+        &self,
+        to: &Endpoint,
+        request: admin::SetMemberGoalsRequest,
+        timeout: Duration,
+    ) -> Result<admin::MembersResponse> {
+        Err(unsupported(to, "set_member_goals"))
+    }
+
+    /// `AdminService.GetMemberGoals`.
+    async fn get_member_goals(
+        &self,
+        to: &Endpoint,
+        request: admin::GetMemberGoalsRequest,
+        timeout: Duration,
+    ) -> Result<admin::GetMemberGoalsResponse> {
+        Err(unsupported(to, "get_member_goals"))
+    }
+
     /// `AdminService.AcceptTime`.
     async fn accept_time(
         &self,
@@ -670,6 +690,8 @@ macro_rules! unary_rpcs {
             change_placement(admin_service, admin::ChangePlacementRequest) -> admin::ChangePlacementResponse, write: true;
             add_learner(admin_service, admin::AddLearnerRequest) -> admin::MembersResponse, write: true;
             change_members(admin_service, admin::ChangeMembersRequest) -> admin::MembersResponse, write: true;
+            set_member_goals(admin_service, admin::SetMemberGoalsRequest) -> admin::MembersResponse, write: true;
+            get_member_goals(admin_service, admin::GetMemberGoalsRequest) -> admin::GetMemberGoalsResponse, write: false;
             accept_time(admin_service, admin::AcceptTimeRequest) -> admin::AcceptTimeResponse, write: true;
             raise_level(admin_service, admin::RaiseLevelRequest) -> admin::RaiseLevelResponse, write: true;
             trigger_snapshot(admin_service, admin::TriggerSnapshotRequest) -> admin::TriggerSnapshotResponse, write: true;

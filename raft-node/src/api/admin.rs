@@ -208,6 +208,10 @@ impl AdminService for Admin {
             |admin, _, request, deadline| admin.add_learner(request, deadline);
         change_members(ChangeMembersRequest) -> MembersResponse =
             |admin, _, request, deadline| admin.change_members(request, deadline);
+        set_member_goals(SetMemberGoalsRequest) -> MembersResponse =
+            |admin, _, request, deadline| admin.set_goals(request, deadline);
+        get_member_goals(GetMemberGoalsRequest) -> GetMemberGoalsResponse =
+            |admin, _, _request, deadline| admin.goals(deadline);
         raise_level(RaiseLevelRequest) -> RaiseLevelResponse =
             |admin, caller, request, deadline| admin.raise(caller, request, deadline);
         accept_time(AcceptTimeRequest) -> AcceptTimeResponse =
@@ -310,6 +314,8 @@ needs! {
     wire::PreferLeadersRequest => Operate;
     wire::AddLearnerRequest => Operate;
     wire::ChangeMembersRequest => Operate;
+    wire::SetMemberGoalsRequest => Operate;
+    wire::GetMemberGoalsRequest => Observe;
     wire::RaiseLevelRequest => Operate;
     wire::AcceptTimeRequest => Operate;
     wire::PlanSplitsRequest => Operate, is_relayed;

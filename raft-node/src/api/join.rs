@@ -2,25 +2,24 @@
 //!
 //! The caller has no principal yet, so the secret of its join token is checked instead. It gets an
 //! id and a certificate if this node has the authority's key, and can call it back. From then on
-//! this node asks the groups' leaders to add it, first as a learner, then as a voter.
+//! this node waits for it to start, and then has it recorded in group 0. The controller
+//! (`crate::placement`) brings it into the other groups.
 //!
 //! - `by_name`: the same for nodes that have a name and addresses in their configuration.
-//! - `arrivals`: brings those nodes into all groups, in the background.
-//! - `entered`: a node that is being removed is not brought in again.
 //! - `ids`: no id is given twice.
 //! - `rebuilt`: what is special about nodes that are rebuilt.
-mod arrivals;
+//! - `stepwise`: what takes the controller's place below format level 15.
 mod by_name;
-mod entered;
 pub(super) mod ids;
 mod rebuilt;
+mod stepwise;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_proto::{
     admin::v1::{
-        AddLearnerRequest, ChangeMembersRequest, JoinRequest, JoinResponse, ReserveNodeIdRequest,
-        admin_service_client::AdminServiceClient,
+        AddLearnerRequest, JoinRequest, JoinResponse, NewMember, ReserveNodeIdRequest,
+        SetMemberGoalsRequest, admin_service_client::AdminServiceClient,
     },
     v1::ErrorKind,
 };
@@ -30,12 +29,12 @@ use quorate_tls::{
     material,
 };
 use tokio::{net::TcpStream, sync::Mutex};
-use tonic::{Code, Request};
+use tonic::{Code, Request, transport::Channel};
 use uuid::Uuid;
 
 pub use self::by_name::ByName;
-use self::{by_name::Rules, entered::Entered};
-use super::{context::Context, errors::ApiError, members};
+use self::{by_name::Rules, stepwise::Entered};
+use super::{context::Context, errors::ApiError, goals, members};
 use crate::{
     advice,
     clock::{Clock, SystemClock},
@@ -49,7 +48,6 @@ use crate::{
     membership::past::PastMembers,
     peer::book::PeerBook,
     raft::group::Group,
-    replicas::FIRST,
     runtime,
 };
 
@@ -62,10 +60,13 @@ const CHANGE: Duration = Duration::from_secs(10);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(300);
 
+/// Time between checks of the members list.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
 /// Time between log lines about a node that has not arrived yet.
 const REMIND: Duration = Duration::from_secs(60);
 
-/// A node that is not a voter after this long is left to the operator.
+/// A node that could not be added for this long is left to the operator.
 const ABANDON_AFTER_MS: u64 = 24 * 3_600_000;
 
 /// See the module.
@@ -90,6 +91,17 @@ pub struct Joining {
 struct Target {
     id: NodeId,
     address: NodeAddress,
+}
+
+impl Target {
+    fn as_learner(&self, group: u32) -> AddLearnerRequest {
+        AddLearnerRequest {
+            group,
+            node_id: self.id,
+            peer_address: self.address.peer.clone(),
+            client_address: self.address.client.clone(),
+        }
+    }
 }
 
 impl From<NotInvited> for ApiError {
@@ -150,6 +162,7 @@ impl Joining {
             rules: Rules::new(config, book),
             entered: Entered::default(),
         });
+        runtime::spawn(this.clone().time_silences());
         runtime::spawn(this.clone().bring_in());
         match this.invitations.newcomers() {
             Ok(all) => all.into_iter().filter(|newcomer| !newcomer.settled).for_each(|newcomer| {
@@ -283,16 +296,16 @@ impl Joining {
         Ok(authority.sign(request, &wanted)?)
     }
 
-    /// Adds a new node to all groups, and promotes it to a voter in each.
+    /// Adds a node that has presented a token.
     async fn add(self: Arc<Self>, newcomer: Newcomer) {
         let node = newcomer.id;
         self.context.placement.joining.lock().insert(node);
-        self.clone().repeat_steps(newcomer).await;
+        self.clone().keep_asking(newcomer).await;
         self.context.placement.joining.lock().remove(&node);
     }
 
-    /// Takes the steps for a new node until it has arrived, or is abandoned.
-    async fn repeat_steps(self: Arc<Self>, newcomer: Newcomer) {
+    /// Asks for a new node to be added until that has succeeded, or the node is abandoned.
+    async fn keep_asking(self: Arc<Self>, newcomer: Newcomer) {
         let node = newcomer.id;
         let target = Target { id: node, address: newcomer.address.clone() };
         let mut logged = runtime::now();
@@ -303,36 +316,21 @@ impl Joining {
                 tracing::info!(node, "the new node has joined again, with another id");
                 return;
             }
-            let is_placed = self.context.replicas.placement().is_some();
-            let mut missing = self
-                .context
-                .replicas
-                .all_groups()
-                .err()
-                .filter(|_| !is_placed)
-                .map(|why| why.to_string());
-            for group in self.groups().filter(|group| !is_placed || group.id == FIRST) {
-                match self.next_step(&group, &target).await {
-                    Ok(true) => {}
-                    Ok(false) => missing = missing.or(Some("it was just changed".to_owned())),
-                    Err(why) => missing = Some(format!("group {}: {why}", group.id)),
-                }
-            }
+            let asked = self.ask_to_add(&target).await;
             let given_up =
                 SystemClock.wall_ms().saturating_sub(newcomer.since_ms) > ABANDON_AFTER_MS;
-            let is_removed = self.entered.contains(node, FIRST)
-                && self.first_group().has_member(node) == Some(false);
-            match missing {
-                _ if is_removed => tracing::info!(node, "the new node was removed again"),
-                None if is_placed => tracing::info!(node, "the new node is a member"),
-                None => tracing::info!(node, "the new node is a voter in all groups"),
-                Some(why) if given_up => tracing::error!(
+            match asked {
+                _ if self.was_removed_again(node) => {
+                    tracing::info!(node, "the new node was removed again")
+                }
+                Ok(()) => tracing::info!(node, "the new node is a member"),
+                Err(why) if given_up => tracing::error!(
                     node,
                     "the new node is still not a voter in all groups after a day, so it won't be \
                      added automatically ({why}); add it with {}",
                     advice::qualify("`quorate member add`")
                 ),
-                Some(why) => {
+                Err(why) => {
                     if logged.elapsed() >= REMIND {
                         tracing::warn!(
                             node,
@@ -352,42 +350,35 @@ impl Joining {
         }
     }
 
-    /// Asks the group's leader for what comes next. True if the node is a voter already.
-    async fn next_step(&self, group: &Group, newcomer: &Target) -> Result<bool, String> {
+    /// Succeeds when nothing is left for this node to do.
+    async fn ask_to_add(&self, target: &Target) -> Result<(), String> {
+        let is_placed = self.context.replicas.placement().is_some();
+        if !is_placed && !goals::are_recorded(&self.context) {
+            return self.add_stepwise(target).await;
+        }
         let _changing = self.changing.lock().await;
-        self.entered.note(newcomer.id, group);
-        let members = group.members();
-        let member = members.nodes.get(&newcomer.id);
-        if member.is_none() && self.entered.contains(newcomer.id, group.id) {
-            return Err("it was removed from this group".to_owned());
-        }
-        // Placement gives it its replicas and votes.
-        let is_placed = self.context.replicas.placement().is_some()
-            && group.has_member(newcomer.id) == Some(true);
-        if is_placed || member.is_some_and(|member| member.voter) && !members.changing {
-            return Ok(true);
-        }
-        let leader = group.leader().ok_or("it has no leader")?.client_address;
-        let channel = self.dialer.channel(&leader, CONNECT).map_err(|why| why.to_string())?;
-        let mut leader = AdminServiceClient::new(channel);
-        let answer = match member {
-            None => {
-                let request = AddLearnerRequest {
-                    group: group.id.0,
-                    node_id: newcomer.id,
-                    peer_address: newcomer.address.peer.clone(),
-                    client_address: newcomer.address.client.clone(),
-                };
-                leader.add_learner(self.signed(request)).await
-            }
-            Some(_) => {
-                let promote = vec![newcomer.id];
-                let request =
-                    ChangeMembersRequest { group: group.id.0, promote, ..Default::default() };
-                leader.change_members(self.signed(request)).await
-            }
+        let mut leader = self.leader_of(self.first_group())?;
+        let answer = if is_placed {
+            leader.add_learner(self.signed(target.as_learner(0))).await
+        } else {
+            let new = NewMember {
+                node_id: target.id,
+                peer_address: target.address.peer.clone(),
+                client_address: target.address.client.clone(),
+                read_replica: false,
+                // An earlier attempt may have succeeded, and an operator may be removing the node.
+                keep_goal: true,
+            };
+            let request = SetMemberGoalsRequest { add: Some(new), ..Default::default() };
+            leader.set_member_goals(self.signed(request)).await
         };
-        answer.map(|_| false).map_err(|status| status.message().to_owned())
+        answer.map(drop).map_err(|status| status.message().to_owned())
+    }
+
+    fn leader_of(&self, group: &Group) -> Result<AdminServiceClient<Channel>, String> {
+        let leader = group.leader().ok_or_else(|| format!("group {} has no leader", group.id))?;
+        let channel = self.dialer.channel(&leader.client_address, CONNECT);
+        Ok(AdminServiceClient::new(channel.map_err(|why| why.to_string())?))
     }
 
     fn signed<T>(&self, message: T) -> Request<T> {

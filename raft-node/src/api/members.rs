@@ -1,4 +1,4 @@
-//! The operators' RPCs that change a group's members.
+//! The operators' RPCs that change the members of one group. `goals` has those for all groups.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use super::{
 use crate::{
     config::is_zone,
     connections::dial::Dialer,
-    member::{NodeAddress, NodeId},
+    member::{Goal, NodeAddress, NodeId},
     membership::change::{self, Refusal},
     peer::{client::CallError, transport::PeerAddress},
     raft::{group::Role, members::ChangeFailure},
@@ -160,6 +160,16 @@ pub(super) fn check_address(what: &str, address: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Checks the id and the addresses of a node that is to be added.
+pub(super) fn new_node(id: NodeId, peer: String, client: String) -> Result<NodeAddress, ApiError> {
+    if id == 0 {
+        return Err(ApiError::invalid("node_id is 0, but node ids start at 1"));
+    }
+    check_address("the peer address", &peer)?;
+    check_address("the client address", &client)?;
+    Ok(NodeAddress { peer, client })
+}
+
 /// The id of the node that serves clients at `address`.
 async fn answering(context: &Context, dialer: &Dialer, address: &str) -> Result<NodeId, Status> {
     let channel = dialer
@@ -181,16 +191,12 @@ impl Admin {
             super::placement::check_disabled(&self.context)?;
         }
         let group = self.group(request.group)?;
-        if request.node_id == 0 {
-            return Err(ApiError::invalid("node_id is 0, but node ids start at 1"));
-        }
-        check_address("the peer address", &request.peer_address)?;
-        check_address("the client address", &request.client_address)?;
-        let address = NodeAddress { peer: request.peer_address, client: request.client_address };
+        let address = new_node(request.node_id, request.peer_address, request.client_address)?;
         let change = async {
             if group.expects(request.node_id, &address, self.was_removed(request.node_id))? {
                 self.meet(request.node_id, &address).await?;
             }
+            self.withdraw_goals(&[request.node_id].into(), Goal::is_departure, deadline).await?;
             tracing::info!(
                 group = group.id.0,
                 node = request.node_id,
@@ -204,14 +210,14 @@ impl Admin {
     }
 
     /// Whether this node was a member. A node that is still joining is in some of the groups.
-    fn was_removed(&self, node: NodeId) -> bool {
+    pub(super) fn was_removed(&self, node: NodeId) -> bool {
         let mut groups = self.context.replicas.local_groups().into_iter().map(|g| g.members());
         self.past_members.was_member(node) && !groups.any(|group| group.nodes.contains_key(&node))
     }
 
     /// Calls a new node before it is added, so that a mistyped address is refused at once and the
     /// group gets no member that nobody can reach.
-    async fn meet(&self, node: NodeId, at: &NodeAddress) -> Result<(), ChangeFailure> {
+    pub(super) async fn meet(&self, node: NodeId, at: &NodeAddress) -> Result<(), ChangeFailure> {
         let to = PeerAddress { node_id: node, address: at.peer.clone() };
         let why = match self.peers.hello(&to, MEET_WITHIN).await {
             Ok(answer) if answer.address.client == at.client => return Ok(()),
@@ -238,18 +244,6 @@ impl Admin {
         Err(ChangeFailure::Refused(Refusal::Absent { node, at, why }))
     }
 
-    /// Whether a change removes a replica that has no successor. The data of a node that another
-    /// has replaced by name is gone already.
-    fn drops_a_copy(&self, members: &change::Members, change: &change::Change) -> bool {
-        let first = self.context.replicas.first().group().members();
-        let joined = || first.nodes.values().filter_map(|member| member.joined.as_ref());
-        let has_a_copy = |id: &NodeId| {
-            members.nodes.get(id).is_some_and(change::Member::has_data)
-                && joined().all(|joined| !joined.replaces.contains(id))
-        };
-        change.promote.is_empty() && change.remove.iter().any(has_a_copy)
-    }
-
     pub(super) async fn change_members(
         &self,
         request: ChangeMembersRequest,
@@ -271,7 +265,7 @@ impl Admin {
         let plan = async {
             let plan = group.plan_change(&change).await?;
             let members = group.members();
-            if !self.drops_a_copy(&members, &change) {
+            if !members.drops_a_copy(&change, &self.context.replicas.first().group().members()) {
                 return Ok(plan);
             }
             let voters = remaining::voters(&members, &change.remove);
@@ -280,6 +274,10 @@ impl Admin {
             Ok(group.plan_change(&change).await?)
         };
         let plan = deadline.run(plan, Effect::None).await?;
+        // A node that leaves group 0 takes its goal along.
+        if request.group > 0 {
+            self.withdraw_goals(&change.remove, Goal::is_arrival, deadline).await?;
+        }
         let change = async { Ok(group.change_members(plan).await?) };
         let members = deadline.run(change, Effect::Unknown).await?;
         Ok(MembersResponse { members: Some(wire(&self.context, members)) })

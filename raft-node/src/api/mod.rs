@@ -6,7 +6,7 @@
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
-//! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
+//! - `status`, `recent`, `digests`, `members`, `goals`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `presence`: which gateways, archivers and mirrors have reported to this node.
 //! - `intake`: checks, unpacks and packs the batches of appends and copies.
 //! - `topic_shares`: what `recent` reports about topics and Kafka gateways.
@@ -37,6 +37,7 @@ pub mod drain;
 pub mod entrance;
 pub mod errors;
 pub mod forward;
+mod goals;
 pub mod health;
 mod intake;
 pub mod join;

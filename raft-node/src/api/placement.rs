@@ -30,6 +30,9 @@ use crate::{
 
 const POLL: Duration = Duration::from_millis(10);
 
+/// How long the controller may take to clear a goal that is reached.
+const CLEARED_WITHIN: Duration = Duration::from_secs(2);
+
 /// Read replicas can be declared before they exist, so their number needs a bound.
 const MAX_NODES: usize = 1024;
 
@@ -37,7 +40,7 @@ fn conflict(why: impl Into<String>) -> ApiError {
     ApiError::of(ErrorKind::Conflict, why)
 }
 
-fn check_leader(context: &Context) -> Result<(), ApiError> {
+pub(super) fn check_leader(context: &Context) -> Result<(), ApiError> {
     let standing = context.replicas.first().group().standing();
     match standing.role {
         Role::Leader => Ok(()),
@@ -100,6 +103,7 @@ pub(super) async fn change(
         (Some(stored), _) => (**stored).clone(),
         (None, Change::Replicas(_)) => {
             deadline.run(check_none_joins(context, &members), Effect::None).await?;
+            deadline.run(check_no_goals(context, &members), Effect::None).await?;
             first_map(context, &members)
         }
         (None, _) => {
@@ -111,6 +115,7 @@ pub(super) async fn change(
     edit(&mut map, &members, change)?;
     if stored.is_none() {
         splits::add_heir(context, &caller, deadline).await?;
+        deadline.run(check_no_goals(context, &members), Effect::Unknown).await?;
     }
     if stored.as_deref() != Some(&map) {
         context.execute(FIRST, caller.asks(next_revision(&mut map)), deadline).await?;
@@ -130,6 +135,26 @@ fn is_down(member: &Member) -> bool {
     member.heard.is_none_or(|age| age > caught_up::WITHIN)
 }
 
+/// The first map is made from the `members`, and knows nothing of goals. A goal is cleared a moment
+/// after it was reached, so this waits briefly.
+async fn check_no_goals(context: &Context, members: &Members) -> Result<(), ApiError> {
+    let votes = |members: &Members| -> Vec<(NodeId, bool)> {
+        members.nodes.iter().map(|(id, member)| (*id, member.voter)).collect()
+    };
+    let began = runtime::now();
+    while began.elapsed() < CLEARED_WITHIN {
+        let now = context.replicas.first().group().members();
+        if now.open_goals().next().is_none() && votes(&now) == votes(members) {
+            return Ok(());
+        }
+        runtime::sleep(POLL).await;
+    }
+    Err(conflict(
+        "placement was not enabled, because a node is being added or removed. Repeat this when \
+         `quorate member list` shows that the change has finished",
+    ))
+}
+
 /// The first map makes every learner a read replica, so none may be on its way to a vote.
 async fn check_none_joins(context: &Context, members: &Members) -> Result<(), ApiError> {
     if members.nodes.values().all(|member| member.voter) {
@@ -138,7 +163,7 @@ async fn check_none_joins(context: &Context, members: &Members) -> Result<(), Ap
     let survey = context.placement.survey(|_| false).await;
     for (node, member) in members.nodes.iter().filter(|(_, member)| !member.voter) {
         let has_token = survey.nodes.values().any(|report| report.joining.contains(node));
-        // `quorate member add` leaves no record, but promotes its node once that is possible.
+        // An addition group by group leaves no record, but promotes its node once that is possible.
         let promotion = change::Change { promote: [*node].into(), ..Default::default() };
         let first = context.replicas.first().group();
         let is_lagging = matches!(

@@ -52,7 +52,7 @@ fn check_count(groups: u32) -> Result<(), ApiError> {
     }
 }
 
-/// A child has the members of its parent, and whatever changes the members group by group would miss it.
+/// A child has the members of its parent, and a client that changes the members group by group would miss it.
 fn check_members(context: &Context) -> Result<(), ApiError> {
     if context.replicas.placement().is_some() {
         return Ok(());

@@ -13,7 +13,7 @@ use std::{
 use quorate_state_machine::types::LogIndex;
 
 use super::caught_up;
-use crate::member::{Joined, Listed, NodeAddress, NodeId, Placed};
+use crate::member::{Goal, Joined, Listed, NodeAddress, NodeId, Placed};
 
 /// One node of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct Member {
     pub drained: bool,
     /// How placement has added it, if it has.
     pub placed: Option<Placed>,
+    /// Known to group 0 only.
+    pub goal: Option<Goal>,
     /// On a leader: the last entry up to which its log is known to match; `None`: none yet.
     pub matched: Option<LogIndex>,
     /// On a leader: the time since its last answer; `None`: it has never answered this leader.
@@ -180,8 +182,9 @@ impl Members {
     /// survive the removal of any member.
     #[must_use]
     pub fn listed(&self, member: Member) -> Listed {
-        let Member { address, joined, drained, placed, .. } = member;
+        let Member { address, joined, drained, placed, goal, .. } = member;
         Listed {
+            goal,
             placed,
             address,
             joined,
@@ -189,6 +192,43 @@ impl Members {
             leaders_in: self.leaders_in.clone(),
             reserved_id: self.reserved_id,
         }
+    }
+
+    /// A member's goal, if it has one.
+    #[must_use]
+    pub fn goal(&self, node: NodeId) -> Option<Goal> {
+        self.nodes.get(&node)?.goal
+    }
+
+    /// The goals that the cluster is working on.
+    pub fn open_goals(&self) -> impl Iterator<Item = (NodeId, Goal)> + '_ {
+        let goals = self.nodes.iter().filter_map(|(id, member)| Some((*id, member.goal?)));
+        goals.filter(|(_, goal)| *goal != Goal::Withdrawn)
+    }
+
+    /// The members that have this goal.
+    #[must_use]
+    pub fn with_goal(&self, wanted: Goal) -> BTreeSet<NodeId> {
+        self.open_goals().filter(|(_, goal)| *goal == wanted).map(|(id, _)| id).collect()
+    }
+
+    /// Sets or clears a goal. Does nothing unless the node is a member.
+    pub fn set_goal(&mut self, node: NodeId, goal: Option<Goal>) {
+        if let Some(member) = self.nodes.get_mut(&node) {
+            member.goal = goal;
+        }
+    }
+
+    /// Whether a change removes a replica that has no successor. The data of a node that another
+    /// has replaced by name is gone already; `first`, the members of group 0, lists such nodes.
+    #[must_use]
+    pub fn drops_a_copy(&self, change: &Change, first: &Self) -> bool {
+        let joined = || first.nodes.values().filter_map(|member| member.joined.as_ref());
+        let has_a_copy = |id: &NodeId| {
+            self.nodes.get(id).is_some_and(Member::has_data)
+                && joined().all(|joined| !joined.replaces.contains(id))
+        };
+        change.promote.is_empty() && change.remove.iter().any(has_a_copy)
     }
 
     /// Whether `node` has to be added as a learner at `address`; `false` if it is a member there.

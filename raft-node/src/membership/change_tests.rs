@@ -11,7 +11,7 @@ fn address(node: NodeId) -> NodeAddress {
 fn member(node: NodeId, voter: bool) -> (NodeId, Member) {
     let matched = Some(LEADING.committed);
     let (address, joined, heard) = (address(node), None, Some(NOW));
-    (node, Member { placed: None, address, joined, voter, matched, heard, drained: false })
+    (node, Member { address, joined, voter, matched, heard, ..Member::default() })
 }
 
 /// Voters 1, 2, 3; learner 4.

@@ -307,6 +307,7 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
         admission: Admission::new(settings.inflight_bytes),
         durable: Default::default(),
         status: Default::default(),
+        obstacles: Default::default(),
         silences: Default::default(),
         removed_while_down: Default::default(),
         joining: Default::default(),

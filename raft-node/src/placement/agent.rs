@@ -28,7 +28,7 @@ use crate::{
 const CONFIRM_WITHIN: Duration = Duration::from_millis(600);
 
 /// A longer verification shows as the move's obstacle, and a later step gets its result.
-const VERIFY_WITHIN: Duration = Duration::from_millis(500);
+pub(super) const VERIFY_WITHIN: Duration = Duration::from_millis(500);
 
 const HELLO_WITHIN: Duration = Duration::from_secs(1);
 
@@ -65,12 +65,13 @@ async fn report_of(group: Group) -> Option<GroupReport> {
         commit_index: applied.0,
         access_revision: group.state().access_revision().0,
         bytes: group.store().approximate_disk_bytes(),
-        latest_child: group
-            .state()
-            .share()
-            .and_then(|share| share.latest_child())
-            .map_or(0, |child| child.0),
+        latest_child: latest_child(&group),
     })
+}
+
+/// The group that this group's latest split has added, or 0.
+pub(super) fn latest_child(group: &Group) -> u32 {
+    group.state().share().and_then(|share| share.latest_child()).map_or(0, |child| child.0)
 }
 
 /// A change with at most one node of each kind; 0 is none.
@@ -82,7 +83,7 @@ pub(super) fn change(promote: NodeId, remove: NodeId, members: LogIndex) -> Chan
 /// Keeps a division away from a change of voters: the child would count on a voter that never applies it.
 ///
 /// An announced split gives way, because it may be waiting for the dead member that this move replaces.
-async fn exclude_split(replica: &Replica, admission: &Admission) -> anyhow::Result<()> {
+pub(super) async fn exclude_split(replica: &Replica, admission: &Admission) -> anyhow::Result<()> {
     let share = || replica.group().state().share();
     if let Some(share) = share()
         && let Phase::Announced(index) = share.phase
@@ -152,6 +153,9 @@ impl Placement {
         }
         for copy in &call.copies {
             self.endpoint.set_snapshot_due(copy.group, copy.due_percent);
+        }
+        if let Some(step) = call.goal_step {
+            return self.answer_goal_step(step).await;
         }
         let Some(step) = call.step else { return self.report().await };
         let taken = async {

@@ -33,15 +33,15 @@ use crate::{
 };
 
 /// The pause after a round that changed something, that left moves in progress, and that did neither.
-const AFTER_CHANGE: Duration = Duration::from_millis(20);
-const WHILE_MOVING: Duration = Duration::from_millis(200);
+pub(super) const AFTER_CHANGE: Duration = Duration::from_millis(20);
+pub(super) const WHILE_MOVING: Duration = Duration::from_millis(200);
 const IDLE: Duration = Duration::from_secs(1);
 
 /// A round fails whenever an operator changes the map, so only lasting failures are warnings.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// How long a round waits for an entry of group 0.
-const COMMIT_WITHIN: Duration = Duration::from_secs(3);
+pub(super) const COMMIT_WITHIN: Duration = Duration::from_secs(3);
 
 /// What a leader remembers between its rounds.
 struct Controller<'a> {
@@ -70,11 +70,16 @@ struct Work {
 }
 
 impl Placement {
-    /// Runs rounds whenever this node leads group 0 of a cluster with placement. Never ends.
+    /// Runs rounds whenever this node leads group 0. Never ends.
     pub async fn control(self: Arc<Self>) {
         let first = self.replicas.first().group();
-        let enabled = first.state().watch_placement().wait_for(Option::is_some).await.is_ok();
-        assert!(enabled, "invariant: group 0 keeps its state");
+        let enabled =
+            async { first.state().watch_placement().wait_for(Option::is_some).await.is_ok() };
+        tokio::select! {
+            biased;
+            is_enabled = enabled => assert!(is_enabled, "invariant: group 0 keeps its state"),
+            () = self.pursue_goals() => {}
+        }
         loop {
             if first.role() == Role::Leader {
                 Controller::new(&self).run().await;
@@ -208,10 +213,11 @@ impl<'a> Controller<'a> {
         let call = |node: NodeId| PlacementCall {
             storage: None,
             step: None,
+            goal_step: None,
             silences: self.silences.to_wire(),
             copies: self.copies.iter().filter(|copy| copy.to == node).cloned().collect(),
         };
-        let survey = placement.survey_with(call, enough).await;
+        let survey = placement.survey_with(members, call, enough).await;
         if is_full {
             self.waited = runtime::now();
         }

@@ -6,6 +6,7 @@
 //! - `plan`: which moves are needed. Pure.
 //! - `steps`: the next step of one group. Pure.
 //! - `controller`: the rounds of the leader of group 0; `first_group`: the members of that group.
+//! - `goals`: its rounds while every group is on every node, and there is no map.
 //! - `map`: what a round reads from the map, and writes to it.
 //! - `holds`: when possible moves have to wait.
 //! - `progress`: which moves are stuck; `setbacks`: those that were given up.
@@ -21,6 +22,7 @@ mod agent;
 mod controller;
 mod first_group;
 mod freeing;
+pub(crate) mod goals;
 mod holds;
 pub mod lease;
 mod map;
@@ -80,6 +82,8 @@ pub struct Placement {
     pub(crate) durable: Mutex<Option<Arc<PlacementMap>>>,
     /// The result of the controller's latest round.
     pub(crate) status: Mutex<Option<Status>>,
+    /// Without a map: what each member's goal waited for in the latest round.
+    pub(crate) obstacles: Mutex<goals::Obstacles>,
     /// The last list of silent nodes from a leader of group 0, and when it arrived.
     pub(crate) silences: Mutex<Option<(Instant, Silences)>>,
     /// Nodes that were down when their removal was requested, until a round has noted them.

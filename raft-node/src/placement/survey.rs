@@ -29,12 +29,15 @@ impl Survey {
         self.nodes.get(leader)?.copies.iter().find(|copy| copy.group == group && copy.to == to)
     }
 
+    /// The number of groups: the `known` ones, and the children that the reports name.
+    pub(super) fn group_count(&self, known: u32) -> u32 {
+        self.groups.values().map(|(_, group)| group.latest_child + 1).fold(known, u32::max)
+    }
+
     /// Whether it has the first `known` groups, and all that those know of.
     #[must_use]
     pub fn has_all_groups(&self, known: u32) -> bool {
-        let count =
-            self.groups.values().map(|(_, group)| group.latest_child + 1).fold(known, u32::max);
-        (0..count).all(|group| self.groups.contains_key(&group))
+        (0..self.group_count(known)).all(|group| self.groups.contains_key(&group))
     }
 }
 
@@ -45,7 +48,8 @@ impl Placement {
         node_id: NodeId,
         call: PlacementCall,
     ) -> Result<NodeReport, String> {
-        let timeout = if call.step.is_some() { STEP_WITHIN } else { REPORT_WITHIN };
+        let is_step = call.step.is_some() || call.goal_step.is_some();
+        let timeout = if is_step { STEP_WITHIN } else { REPORT_WITHIN };
         let report = if node_id == self.client.me().node_id {
             runtime::timeout(timeout, self.answer(call)).await.map_err(|_| "the step takes long")?
         } else {
@@ -61,16 +65,17 @@ impl Placement {
 
     /// Collects reports until they are `enough`, or all nodes have answered or failed.
     pub async fn survey(&self, enough: impl Fn(&Survey) -> bool) -> Survey {
-        self.survey_with(|_| PlacementCall::default(), enough).await
+        let members = &self.replicas.first().group().members();
+        self.survey_with(members, |_| PlacementCall::default(), enough).await
     }
 
-    /// Collects reports like [`Self::survey`], and sends each node the `call` for it.
+    /// Collects reports like [`Self::survey`], and sends each of the `members` the `call` for it.
     pub(super) async fn survey_with(
         &self,
+        members: &Members,
         call: impl Fn(NodeId) -> PlacementCall,
         enough: impl Fn(&Survey) -> bool,
     ) -> Survey {
-        let members = &self.replicas.first().group().members();
         let mut survey = Survey::default();
         let ask = |node: NodeId| {
             let answer = self.call(members, node, call(node));

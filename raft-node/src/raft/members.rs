@@ -86,10 +86,10 @@ impl Group {
             Some((**at).elapsed())
         };
         let nodes = membership.nodes().map(|(id, listed)| {
-            let Listed { address, joined, drained, placed, .. } = listed.clone();
+            let Listed { address, joined, drained, placed, goal, .. } = listed.clone();
             let voter = voters.contains(id);
             let (matched, heard) = (matched(id), heard(id));
-            (*id, Member { address, joined, voter, drained, placed, matched, heard })
+            (*id, Member { address, joined, voter, drained, placed, goal, matched, heard })
         });
         let mut preferred = membership.nodes().map(|(_, listed)| &listed.leaders_in);
         Members {
@@ -119,9 +119,26 @@ impl Group {
     /// # Errors
     /// See [`ChangeFailure`]; never `Unknown`.
     pub async fn plan_change(&self, change: &Change) -> Result<Plan, ChangeFailure> {
+        self.plan_as(self.node_id(), change).await
+    }
+
+    /// Checks a change like [`Self::plan_change`], but allows one that removes this leader, which
+    /// its successor would have to make.
+    ///
+    /// # Errors
+    /// See [`ChangeFailure`]; never `Unknown`.
+    pub async fn check_change(&self, change: &Change) -> Result<(), ChangeFailure> {
+        /// Ids start at 1.
+        const NO_MEMBER: NodeId = 0;
+        let me = self.node_id();
+        let leader = if change.remove.contains(&me) { NO_MEMBER } else { me };
+        self.plan_as(leader, change).await.map(drop)
+    }
+
+    async fn plan_as(&self, me: NodeId, change: &Change) -> Result<Plan, ChangeFailure> {
         let (began, committed) = (runtime::now(), self.standing().commit_index);
         loop {
-            let leading = Leading { committed, ..self.leading(began)? };
+            let leading = Leading { me, committed, ..self.leading(began)? };
             let members = self.members();
             match members.check(change, leading) {
                 Ok(step) => return Ok(Plan { before: members, step, demotes: false }),
@@ -250,8 +267,9 @@ impl Group {
         self.amend(Members { leaders_in: zones.to_vec(), ..before }).await
     }
 
-    /// Rewrites the members list, without changing addresses or votes. Fails if the list that
-    /// `amended` was made from is not the current one. Returns the members when that is committed.
+    /// Rewrites the members list, without changing addresses or votes. A new node becomes a learner.
+    /// Fails if the list that `amended` was made from is not the current one.
+    /// Returns the members when that is committed.
     pub async fn amend(&self, amended: Members) -> Result<Members, ChangeFailure> {
         self.leading(runtime::now())?;
         let listed = amended.nodes.iter().map(|(id, member)| (*id, amended.listed(member.clone())));

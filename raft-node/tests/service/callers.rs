@@ -87,6 +87,8 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("TransferLeader", admin::TransferLeaderRequest::default()),
         row("AddLearner", admin::AddLearnerRequest::default()),
         row("ChangeMembers", admin::ChangeMembersRequest::default()),
+        row("SetMemberGoals", admin::SetMemberGoalsRequest::default()),
+        row("GetMemberGoals", admin::GetMemberGoalsRequest::default()),
         row("AcceptTime", admin::AcceptTimeRequest::default()),
         row("RaiseLevel", admin::RaiseLevelRequest::default()),
         row("PlanSplits", admin::PlanSplitsRequest::default()),

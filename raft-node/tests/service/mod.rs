@@ -22,6 +22,7 @@ mod flushes;
 mod forwarding;
 mod full_disk;
 mod fuzz;
+mod goals;
 mod health;
 mod heavy_requests;
 mod hung_disk;

@@ -1,7 +1,7 @@
 //! Nodes that join by their name. The leader of group 0 decides (`crate::join::newcomer`) and adds
 //! the new node to group 0 before it answers: a change of the members can't be made by two leaders,
 //! so no id is given twice. In the same step the node that it replaces leaves. From then on the
-//! members list of group 0 says what remains to be done, and `arrivals` does it.
+//! members list of group 0 says what remains to be done, and the controller does it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,16 +21,16 @@ use quorate_state_machine::types::Term;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{CONNECT, Joining, ids};
+use super::{CHECK_EVERY, CONNECT, Joining, ids};
 use crate::{
-    api::{context::Deadline, errors::ApiError, members},
+    api::{context::Deadline, errors::ApiError, goals, members},
     config::{Config, is_name},
     join::{
         by_name::{Asked, ask, nonce_of},
         founder::Answer,
         newcomer::{Decision, Newcomer, NotYet, Witness, decide},
     },
-    member::{Joined, NodeAddress, NodeId},
+    member::{Goal, Joined, NodeAddress, NodeId},
     membership::change::{Change, Member, Members},
     peer::book::PeerBook,
     raft::group::{Group, Role},
@@ -168,6 +168,21 @@ impl Joining {
         Ok(JoinByNameResponse { answer: Some(Wire::Place(place)) })
     }
 
+    /// On the leader of group 0, notes since when members are silent. Runs until the node stops.
+    pub(super) async fn time_silences(self: Arc<Self>) {
+        while !self.context.stop.is_cancelled() {
+            runtime::next_beat(CHECK_EVERY).await;
+            let group = self.first_group();
+            if group.role() == Role::Leader {
+                let members = group.members();
+                let witness = Seen { joining: &self, group, members: &members };
+                for node in members.nodes.keys() {
+                    witness.silence(*node);
+                }
+            }
+        }
+    }
+
     pub(super) fn first_group(&self) -> &Group {
         self.context.replicas.first().group()
     }
@@ -259,6 +274,15 @@ impl Joining {
             return Err(not_now(why));
         }
         if let Some(old) = instead_of {
+            // Its goal would be lost, and its removal would seem complete.
+            if goals::are_recorded(&self.context)
+                && groups[0].goal(old).is_some_and(Goal::is_departure)
+            {
+                return Err(not_now(format!(
+                    "node {old} is being removed, and no node takes its place before it has left. \
+                     `quorate member list` shows what the removal waits for"
+                )));
+            }
             self.go_on_without(old, &groups[0]).await?;
         }
         let node = ids::next(&self.context, &self.past_members, &groups[0]);
@@ -279,8 +303,10 @@ impl Joining {
         }
         let joined = Joined { name: newcomer.name.clone(), nonce: newcomer.nonce, replaces };
         let (address, joined) = (newcomer.address.clone(), Some(joined));
-        let listed = groups[0].listed(Member { address, joined, ..Member::default() });
+        let goal = goals::are_recorded(&self.context).then_some(Goal::Vote);
+        let listed = groups[0].listed(Member { address, joined, goal, ..Member::default() });
         group.change_and_add(plan, node, listed).await?;
+        self.context.placement.wake.notify_one();
         let (name, address) = (&newcomer.name, &newcomer.address);
         match instead_of {
             Some(old) => {

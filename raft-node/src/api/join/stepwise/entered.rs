@@ -12,7 +12,7 @@ use crate::{member::NodeId, raft::group::Group};
 
 /// The groups in which this process has seen each new node as a committed member.
 #[derive(Default)]
-pub(super) struct Entered(Mutex<BTreeSet<(NodeId, GroupId)>>);
+pub(in crate::api::join) struct Entered(Mutex<BTreeSet<(NodeId, GroupId)>>);
 
 impl Entered {
     /// Remembers it if the node is a member of the group now.
