@@ -82,7 +82,8 @@ pub struct NewNode {
     Start the node first, with an empty data directory, an id that was never used, and a \
     configuration that lists the other nodes and itself. It receives all data as a learner and \
     gets a vote when it has caught up, while the cluster keeps working. The command is refused \
-    if the node does not answer at both addresses. If it is interrupted, run it again.\n\n\
+    if the node does not answer at both addresses. If it is interrupted, the cluster continues; run \
+    it again to wait for the result.\n\n\
     With placement, the command returns when the node is a member. It gets its share of the \
     groups afterwards; see `quorate placement`.")]
 pub struct AddArgs {
@@ -104,8 +105,9 @@ pub struct AddArgs {
     other nodes are running and up to date, or if none of them has intact data. \
     The removed node then shuts down; never use its id \
     again.\n\n\
-    With placement, the node hands its replicas on first. That continues if the command is \
-    interrupted; `quorate member add` with the node's id and addresses takes it back. Name all \
+    The removal continues if the command is interrupted; `quorate member add` with the node's id \
+    and addresses takes it back.\n\n\
+    With placement, the node hands its replicas on first. Name all \
     nodes that leave in one command, so that no replica moves twice. While placement is paused, \
     they are only marked, and the exit code is 3.\n\n\
     The command warns if the loss of one zone would stop a group afterwards.")]

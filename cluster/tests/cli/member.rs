@@ -180,7 +180,16 @@ fn several_nodes_are_removed_together_or_not_at_all() {
 
 #[test]
 fn a_node_leaves_the_highest_group_first() {
-    let mut cluster = Cluster::configured(3, "groups = 2\n");
+    leaves_the_highest_group_first("groups = 2\n", true);
+}
+
+#[test]
+fn at_a_lower_format_level_the_command_changes_each_group() {
+    leaves_the_highest_group_first("groups = 2\nupgrade.hold = true\n", false);
+}
+
+fn leaves_the_highest_group_first(settings: &str, is_recorded: bool) {
+    let mut cluster = Cluster::configured(3, settings);
     cluster.prepare_node(4);
     cluster.start_node(4);
     let at4 = place(&cluster, 4);
@@ -190,6 +199,7 @@ fn a_node_leaves_the_highest_group_first() {
 
     let log = |node| std::fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap();
     let logs: String = (1..=4).map(log).collect();
+    assert_eq!(logs.contains("the members' goals were changed"), is_recorded);
     for removal in ["remove={3}", "remove={2}"] {
         let mut changes: Vec<&str> = logs.lines().filter(|line| line.contains(removal)).collect();
         // Each line begins with its time.
@@ -197,6 +207,22 @@ fn a_node_leaves_the_highest_group_first() {
         assert!(changes.first().expect(&logs).contains("group=1"), "{changes:#?}");
         assert!(changes.last().expect(&logs).contains("group=0"), "{changes:#?}");
     }
+}
+
+#[test]
+fn the_only_node_is_replaced_although_the_command_does_not_wait() {
+    let mut cluster = Cluster::configured(1, "groups = 2\n");
+    cluster.quorate_with(&["append", "l", "--create"], b"kept\n");
+    cluster.prepare_node(2);
+    cluster.start_node(2);
+    let at = place(&cluster, 2);
+    let replace = with_place(&["member", "replace", "1", "2", "--catch-up-timeout", "1ms"], &at);
+    cluster.wait("the change is recorded", |c| {
+        let output = c.quorate(&replace);
+        output.status.success() || text(&output.stderr).contains("the change is recorded")
+    });
+    cluster.wait("only node 2 is in both groups", |c| members(c) == (vec![2, 2], vec![]));
+    assert_eq!(cluster.ok(&["read", "l"]), "kept\n");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Changes the members of one group, through its leader.
+//! Requests to the leader of one group.
 
 use std::time::{Duration, Instant};
 
@@ -14,15 +14,12 @@ use quorate_proto::v1::Role;
 
 use super::{super::nodes, CHECK_EVERY};
 
-/// A removal fails when this many successive leaders were among the nodes to be removed.
-const MAX_HAND_OVERS: usize = 10;
-
 /// One group.
 pub struct Group {
     pub number: u32,
     client: Client,
-    timeout: Duration,
-    output: Output,
+    pub(super) timeout: Duration,
+    pub(super) output: Output,
 }
 
 /// The leader of a group, and what it reported.
@@ -37,21 +34,7 @@ pub struct Leader {
     /// Its commit index.
     committed: u64,
     /// For each other node, the log index up to which its log matches.
-    matched: Vec<(u64, u64)>,
-}
-
-impl Leader {
-    /// The most advanced voter that is not `removed`. `None` leaves the choice to the leader, if
-    /// only it is removed.
-    fn successor(&self, removed: &[u64]) -> Option<u64> {
-        let stays = |id: &u64| {
-            let votes = self.members.nodes.iter().any(|one| one.node_id == *id && one.voter);
-            votes && !removed.contains(id)
-        };
-        let staying = self.matched.iter().filter(|(id, _)| stays(id));
-        let (best, _) = staying.max_by_key(|(_, matched)| *matched)?;
-        (removed.len() > 1).then_some(*best)
-    }
+    pub(super) matched: Vec<(u64, u64)>,
 }
 
 /// The result of asking for the placement once.
@@ -61,21 +44,18 @@ pub enum Polled {
     Unavailable(String),
 }
 
-/// A change of the members.
-pub struct Change {
-    /// The node that gets a vote.
-    pub promote: Option<u64>,
-    /// The nodes that are removed.
-    pub remove: Vec<u64>,
-}
-
 impl Group {
     /// `timeout` limits each request, including retries.
     pub fn new(number: u32, client: Client, timeout: Duration, output: Output) -> Self {
         Self { number, client, timeout, output }
     }
 
-    fn failure(&self, error: Error) -> Failure {
+    /// Another group of the same cluster.
+    pub(super) fn sibling(&self, number: u32) -> Self {
+        Self::new(number, self.client.clone(), self.timeout, self.output)
+    }
+
+    pub(super) fn failure(&self, error: Error) -> Failure {
         let (failure, group) = (Failure::from(error), format!("group {}", self.number));
         // What group 0 refuses may be about another group.
         let mut named = failure.what.split("group ").skip(1);
@@ -115,7 +95,7 @@ impl Group {
     }
 
     /// Sends a request to the leader, and again if the leader changes. `ask` must be safe to repeat.
-    async fn ask_leader<T>(
+    pub(super) async fn ask_leader<T>(
         &self,
         ask: impl AsyncFn(&Leader) -> Result<T, Error>,
     ) -> Result<T, Failure> {
@@ -258,40 +238,6 @@ impl Group {
         }
     }
 
-    /// Makes the change. If the leader is to be removed, another node takes over first.
-    /// `verify_within` limits the wait for the remaining replicas to verify their data.
-    pub async fn change(&self, change: &Change, verify_within: Duration) -> Result<(), Failure> {
-        let began = Instant::now();
-        let change = async |leader: &Leader| {
-            if change.remove.contains(&leader.id) {
-                leader.admin.transfer_leader(self.number, leader.successor(&change.remove)).await?;
-                // The next leader makes the change.
-                return Ok(false);
-            }
-            let (promote, remove) = (change.promote.as_slice(), change.remove.as_slice());
-            let only_if = Some(leader.members.log_index);
-            loop {
-                match leader.admin.change_members(self.number, promote, remove, only_if).await {
-                    Err(error) if is_verifying(&error) && began.elapsed() < verify_within => {
-                        self.output.remark(&format!(
-                            "group {}: the other replicas are being verified",
-                            self.number
-                        ));
-                        tokio::time::sleep(error.retry_after()).await;
-                    }
-                    changed => return changed.map(|_| true),
-                }
-            }
-        };
-        for _ in 0..MAX_HAND_OVERS {
-            if self.ask_leader(&change).await? {
-                return Ok(());
-            }
-        }
-        let what = format!("group {}: no node that would remain takes over as leader", self.number);
-        Err(Failure::refused(what).advise("quorate status shows whether they are up"))
-    }
-
     /// Moves the leadership to `to`, or to a node that the leader chooses.
     pub async fn hand_over(&self, to: Option<u64>) -> Result<(), Failure> {
         let hand_over = async |leader: &Leader| {
@@ -304,13 +250,8 @@ impl Group {
     }
 }
 
-/// Whether a removal only has to wait for the remaining replicas to read their data back.
-fn is_verifying(error: &Error) -> bool {
-    error.kind() == ErrorKind::Invalid && !error.retry_after().is_zero()
-}
-
 /// Whether another try may succeed, with another leader or when this one is ready.
-fn may_change(error: &Error) -> bool {
+pub(super) fn may_change(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::NotLeader | ErrorKind::Unavailable | ErrorKind::ShuttingDown => true,
         ErrorKind::Invalid => error.is_retryable(),

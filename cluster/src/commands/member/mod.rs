@@ -1,13 +1,15 @@
 //! `quorate member`: the nodes of the cluster.
 //!
-//! Each group has its own members, so every change is made group by group ([`groups`]). A change of one
-//! group remains when a later one fails or the command is interrupted; run again, the command
-//! continues from there.
+//! A command has its change recorded in group 0, and waits while the cluster carries it out: as the
+//! members' goals ([`goals`]), or in the map of a cluster with placement ([`placed`]). Below format
+//! level 15, the command itself changes one group after the other ([`stepwise`]).
 
 mod drain;
+mod goals;
 mod groups;
 mod placed;
 mod remove;
+mod stepwise;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,9 +23,10 @@ use quorate_kit::{
     output::{Align, Cell, Output, Style, Table},
     sdk,
 };
+use quorate_proto::admin::v1::NewMember;
 use serde::Serialize;
 
-use self::groups::Change;
+use self::goals::Wanted;
 pub(super) use self::groups::{Group, Polled};
 use super::nodes;
 use crate::args::{AddArgs, LeadArgs, MemberCommand, ReplaceArgs};
@@ -105,6 +108,9 @@ async fn list(global: &Global, output: Output) -> Result<(), Failure> {
             output.remark("every node is in group 0, and at most five vote there; quorate placement shows the other groups");
             break;
         }
+        if group.number == 0 {
+            goals::remark_on_open_goals(&leader.admin, output).await;
+        }
     }
     output.answer(&document, || text(&document, output.color))
 }
@@ -140,22 +146,20 @@ fn text(document: &Document, color: bool) -> String {
     text
 }
 
+fn voter(node_id: u64, peer: &str, client: &str) -> NewMember {
+    let peer_address = peer.to_owned();
+    let client_address = client.to_owned();
+    NewMember { node_id, peer_address, client_address, ..NewMember::default() }
+}
+
 async fn add(args: &AddArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let groups = groups(global, output).await?;
-    for group in &groups {
-        group.add_learner(args.id, &args.node.peer, &args.node.client).await?;
-    }
-    for group in &groups {
-        group.wait_until_caught_up(args.id, args.node.catch_up_timeout).await?;
-        if !args.learner {
-            group
-                .change(
-                    &Change { promote: Some(args.id), remove: Vec::new() },
-                    args.node.catch_up_timeout,
-                )
-                .await?;
-        }
-    }
+    let new = NewMember {
+        read_replica: args.learner,
+        ..voter(args.id, &args.node.peer, &args.node.client)
+    };
+    let wanted = Wanted { add: Some(new), remove: Vec::new(), within: args.node.catch_up_timeout };
+    let groups = wanted.carry_out(&groups).await?;
     let what = if args.learner { "a learner" } else { "a voter" };
     done(output, args.id, &groups, &format!("is now {what} in"))
 }
@@ -167,14 +171,6 @@ async fn members(groups: &[Group]) -> Result<Vec<Vec<Member>>, Failure> {
         members.push(group.leader().await?.members.nodes);
     }
     Ok(members)
-}
-
-/// A node leaves a group only after the groups that were split from it, which have higher numbers.
-/// If it has missed a split, it can get its replica of the new group only as a member of the old one,
-/// and the new group may need its vote.
-fn in_order_of_removal(groups: &[Group]) -> impl Iterator<Item = &Group> {
-    assert!(groups.is_sorted_by_key(|group| group.number), "groups are listed by number");
-    groups.iter().rev()
 }
 
 fn is_in(node: u64) -> impl Fn(&Vec<Member>) -> bool {
@@ -203,15 +199,9 @@ async fn replace(args: &ReplaceArgs, global: &Global, output: Output) -> Result<
     if !members.iter().any(is_in(args.old)) && !members.iter().all(is_in(new)) {
         return Err(no_such_member(args.old, &members));
     }
-    for group in &groups {
-        group.add_learner(new, peer, client).await?;
-    }
-    for group in in_order_of_removal(&groups) {
-        group.wait_until_caught_up(new, args.catch_up_timeout).await?;
-        group
-            .change(&Change { promote: Some(new), remove: vec![args.old] }, args.catch_up_timeout)
-            .await?;
-    }
+    let add = Some(voter(new, peer, client));
+    let wanted = Wanted { add, remove: vec![args.old], within: args.catch_up_timeout };
+    let groups = wanted.carry_out(&groups).await?;
     done(output, new, &groups, &format!("replaced node {} in", args.old))
 }
 
@@ -223,9 +213,8 @@ async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Resu
     let member = before.iter().flatten().find(|member| member.node_id == old);
     let address = &member.ok_or_else(|| no_such_member(old, &before))?.client_address;
     check_waiting(address, global).await?;
-    for group in &groups {
-        group.change(&Change { promote: None, remove: vec![old] }, args.catch_up_timeout).await?;
-    }
+    let wanted = Wanted { add: None, remove: vec![old], within: args.catch_up_timeout };
+    let groups = wanted.carry_out(&groups).await?;
     let end = Instant::now() + args.catch_up_timeout;
     loop {
         let now = members(&groups).await?;

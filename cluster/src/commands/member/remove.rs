@@ -12,7 +12,7 @@ use quorate_client::{
 use quorate_kit::{exit::Failure, options::Global, output::Output};
 use quorate_proto::zones::CriticalZones;
 
-use super::{Change, Group, groups, in_order_of_removal, is_in, members, no_such_member};
+use super::{Group, Wanted, groups, is_in, members, no_such_member};
 use crate::{
     args::RemoveArgs,
     commands::placement::{critical_zones, list, wait},
@@ -36,7 +36,12 @@ pub(super) async fn run(args: &RemoveArgs, global: &Global, output: Output) -> R
             check_enough_remain(&ids, &members[0], map)?;
             hand_on(&groups[0], &ids, args.catch_up_timeout, output).await?
         }
-        None => leave_each_group(&groups, &members, &ids, args.catch_up_timeout).await?,
+        None => {
+            let zones = zones_without(&groups, &members, &ids)?;
+            let wanted = Wanted { add: None, remove: ids.clone(), within: args.catch_up_timeout };
+            groups = wanted.carry_out(&groups).await?;
+            zones
+        }
     };
     let numbers: Vec<u32> = groups.iter().map(|group| group.number).collect();
     let document = serde_json::json!({
@@ -111,12 +116,11 @@ pub(super) async fn hand_on(
     Ok(critical_zones(&now, &now.moves))
 }
 
-/// Without placement: removes the nodes from one group after the other.
-async fn leave_each_group(
+/// Without placement: the zones that are critical once the nodes have left. Fails if no voter stays.
+fn zones_without(
     groups: &[Group],
     members: &[Vec<Member>],
     ids: &[u64],
-    timeout: Duration,
 ) -> Result<CriticalZones, Failure> {
     let mut voters: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
     for (group, members) in groups.iter().zip(members) {
@@ -126,9 +130,6 @@ async fn leave_each_group(
     if voters.values().any(Vec::is_empty) {
         return Err(Failure::refused("no other voter would be left; nothing was changed")
             .advise("add a node first"));
-    }
-    for group in in_order_of_removal(groups) {
-        group.change(&Change { promote: None, remove: ids.to_vec() }, timeout).await?;
     }
     let zones = members[0].iter().map(|member| (member.node_id, member.zone.clone())).collect();
     Ok(CriticalZones::of(&zones, &voters))
