@@ -45,11 +45,6 @@ pub const UNDER_FAULTS: &[UnderFaults] = &[
         findings: SILENT_OUTAGE,
     },
     UnderFaults {
-        what: "only the running command knows of a removal",
-        faults: &[Kind::OverlappingCommands],
-        findings: &["removal-incomplete"],
-    },
-    UnderFaults {
         what: "a node that can't reach a leader reports that there is none",
         faults: &[Kind::FollowersApart, Kind::KilledCommand],
         findings: &["false-alarm"],

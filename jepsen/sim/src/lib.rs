@@ -24,6 +24,7 @@ pub mod cluster;
 pub mod dice;
 pub mod disk;
 mod early_ack;
+pub mod goals;
 pub mod host;
 pub mod invariants;
 pub mod many;

@@ -1,5 +1,6 @@
-//! Changes the members of the groups, as an operator does with `quorate member`: one group after the
-//! other, each step repeated until it is known to be done. A refusal that names a reason is respected.
+//! Changes the members of the groups, as an operator does with `quorate member`. Half of the changes are
+//! recorded as goals. The others go through one group after the other, as with older releases, and each
+//! step is repeated until it is known to be done. A refusal that names a reason is respected.
 //!
 //! There is one change at a time, and it must end after all faults were healed. The steps are the node's
 //! own (`raft-node/src/raft/members.rs`), called over the network.
@@ -20,7 +21,7 @@ use quorate_raft_node::{
 use tonic::Status;
 
 use crate::{
-    cluster, host, node, placement, record, rpc,
+    cluster, goals, host, node, placement, record, rpc,
     world::{self, CLIENTS, HostId},
 };
 
@@ -157,6 +158,9 @@ fn only(node: HostId) -> BTreeSet<HostId> {
 
 impl Operator {
     async fn carry_out(mut self, job: Job) {
+        if !self.is_placed && self.seed.one_in(2) && self.by_goals(job).await {
+            return count("changes recorded as goals");
+        }
         match job {
             Job::Add(node) => self.add(node).await,
             Job::Remove(node) => {
@@ -171,6 +175,28 @@ impl Operator {
                 }
             }
         }
+    }
+
+    /// False if the job has to be done group by group.
+    async fn by_goals(&mut self, job: Job) -> bool {
+        let note = |why: String| LAST_FAILURE.set(why);
+        let is_done = match job {
+            Job::Add(node) => goals::reach(Some(node), None, note).await,
+            Job::Remove(node) => goals::reach(None, Some(node), note).await,
+            Job::Replace { lost, by } => goals::reach(Some(by), Some(lost), note).await,
+            // It aims at the check of a single group, immediately after the loss.
+            Job::RemoveAfterLoss { .. } => false,
+        };
+        if is_done && let Job::Remove(node) = job {
+            self.retire(node).await;
+        }
+        is_done
+    }
+
+    async fn retire(&mut self, node: HostId) {
+        let ms = self.seed.below(LEFT_ALONE_MS);
+        runtime::sleep(Duration::from_millis(ms)).await;
+        cluster::retire(node);
     }
 
     async fn add(&mut self, node: HostId) {
@@ -213,9 +239,7 @@ impl Operator {
                 }
             }
         }
-        let ms = self.seed.below(LEFT_ALONE_MS);
-        runtime::sleep(Duration::from_millis(ms)).await;
-        cluster::retire(node);
+        self.retire(node).await;
         true
     }
 
