@@ -35,6 +35,13 @@ pub fn status(detail: &ErrorDetail) -> Status {
     Status::with_details(code, &detail.message, packed.encode_to_vec().into())
 }
 
+/// The refusal in a status, if it has one. The inverse of [`status`].
+#[must_use]
+pub fn detail_of(status: &Status) -> Option<ErrorDetail> {
+    let packed = RpcStatus::decode(status.details()).ok()?;
+    ErrorDetail::decode(&*packed.details.first()?.value).ok()
+}
+
 /// What a refusal means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {

@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
-use quorate_proto::admin::v1::{
-    JoinByNameRequest, NodePlace, WaitingNode, join_by_name_response::Answer as Wire,
-    join_service_client::JoinServiceClient,
+use quorate_proto::{
+    admin::v1::{
+        JoinByNameRequest, NodePlace, WaitingNode, join_by_name_response::Answer as Wire,
+        join_service_client::JoinServiceClient,
+    },
+    refusals::detail_of,
+    v1::ErrorKind,
 };
 use quorate_tls::connector::Connector;
 use sha2::{Digest, Sha256};
-use tonic::{Code, Request};
+use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
 use super::{
@@ -35,6 +39,8 @@ pub struct Certificate {
 pub enum Asked {
     /// A place in a cluster, with a certificate if one was asked for.
     Place(Place, Option<Certificate>),
+    /// A rebuild has to wait until the remaining replicas have verified their data.
+    Verifying(String),
     /// The other node has no place to offer.
     Other(Answer),
 }
@@ -80,6 +86,11 @@ fn waiting(wire: WaitingNode) -> Option<Waiting> {
     })
 }
 
+fn is_verifying(refusal: &Status) -> bool {
+    detail_of(refusal)
+        .is_some_and(|detail| detail.kind() == ErrorKind::Unavailable && detail.retry_after_ms > 0)
+}
+
 /// Sends the request to `address`, whose name is resolved again for each call.
 pub async fn ask(
     dialer: &Dialer,
@@ -102,6 +113,9 @@ pub async fn ask(
         Ok(answer) => answer.into_inner().answer,
         Err(status) if status.code() == Code::Unimplemented => {
             return no_place("its version doesn't support joining by name; upgrade it".to_owned());
+        }
+        Err(status) if is_verifying(&status) => {
+            return Asked::Verifying(status.message().to_owned());
         }
         Err(status) => return no_place(status.message().to_owned()),
     };

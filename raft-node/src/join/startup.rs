@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{
     by_name::{Asked, ask},
-    founder::{Waiting, creates},
+    founder::{Answer, Waiting, creates},
     introduction::Introduction,
 };
 use crate::{
@@ -152,6 +152,9 @@ async fn search(
                         "the cluster has given this node an id"
                     );
                     return place;
+                }
+                Asked::Verifying(why) => {
+                    drop(answers.insert(address.clone(), Answer::NoPlace(why)))
                 }
                 Asked::Other(answer) => drop(answers.insert(address.clone(), answer)),
             }

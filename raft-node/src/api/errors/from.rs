@@ -50,7 +50,7 @@ impl ApiError {
     /// What another node has answered to a relayed read, or why it has not.
     pub(in crate::api) fn of_replica(node: NodeId, status: &Status) -> Self {
         // Those two would be taken as statements about this node, and about the caller's credentials.
-        match super::detail_of(status).filter(|detail| {
+        match quorate_proto::refusals::detail_of(status).filter(|detail| {
             !matches!(detail.kind(), ErrorKind::ShuttingDown | ErrorKind::NotAuthenticated)
         }) {
             Some(detail) => Self(Box::new(detail)),

@@ -10,7 +10,6 @@ mod sites;
 
 use std::time::Duration;
 
-use prost::Message;
 use quorate_proto::{
     refusals::{self, Refusal},
     v1::{Effect, ErrorDetail, ErrorKind, ErrorReason, LeaderHint, ReadHeader},
@@ -111,7 +110,7 @@ impl ApiError {
     /// know it. All requests before it were answered, and none after it was processed. Sending it
     /// again would end the next stream as well.
     pub fn unread(why: &Status) -> Self {
-        let detail = detail_of(why).unwrap_or_default();
+        let detail = refusals::detail_of(why).unwrap_or_default();
         Self::invalid(format!(
             "a request on this stream could not be read ({}); neither it nor the requests after it \
              had any effect",
@@ -341,12 +340,6 @@ impl From<ApiError> for Status {
     fn from(error: ApiError) -> Self {
         error.into_status()
     }
-}
-
-/// The refusal in a status, if it has one.
-fn detail_of(status: &Status) -> Option<ErrorDetail> {
-    let packed = tonic_types::pb::Status::decode(status.details()).ok()?;
-    ErrorDetail::decode(&*packed.details.first()?.value).ok()
 }
 
 /// An age on the wire. Rounded up, because an upper bound must never be below the true value.

@@ -4,9 +4,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_proto::admin::v1::{
-    GroupStatus, JoinByNameRequest, JoinByNameResponse, StatusRequest,
-    admin_service_client::AdminServiceClient, join_by_name_response::Answer,
+use quorate_proto::{
+    admin::v1::{
+        GroupStatus, JoinByNameRequest, JoinByNameResponse, StatusRequest,
+        admin_service_client::AdminServiceClient, join_by_name_response::Answer,
+    },
+    v1::ErrorKind,
 };
 use quorate_state_machine::types::{GroupId, LogIndex};
 use tonic::Status;
@@ -76,7 +79,11 @@ impl Joining {
         let refusals = runtime::join_all(checks).await.into_iter().filter_map(Result::err);
         // Damage is reported without a wait for the other groups.
         let worst = refusals.min_by_key(remaining::Unverified::is_pending);
-        worst.map_or(Ok(()), |why| Err(not_now(why.to_string())))
+        let Some(why) = worst else { return Ok(()) };
+        // It keeps `retry_after_ms`, by which the caller knows that it only has to wait.
+        let mut error = ApiError::from(why);
+        error.0.set_kind(ErrorKind::Unavailable);
+        Err(error)
     }
 
     /// Checks for each other group what the change of group 0 checks itself: that it has a majority

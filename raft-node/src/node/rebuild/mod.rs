@@ -199,10 +199,15 @@ async fn search(
     let mut said = String::new();
     loop {
         let mut reasons: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        let mut is_verifying = false;
         for address in others {
             let connector = security.dialer.connector(None);
             let why = match ask(&security.dialer, connector, address, request.clone()).await {
                 Asked::Place(place, certificate) => return Ok((place, certificate)),
+                Asked::Verifying(why) => {
+                    is_verifying = true;
+                    why
+                }
                 Asked::Other(Answer::NoPlace(why)) => why,
                 // It has passed the request on, to this machine.
                 Asked::Other(Answer::Waiting(there))
@@ -216,7 +221,8 @@ async fn search(
         }
         let reasons = reasons.iter().map(|(why, from)| format!("{}: {why}", from.join(", ")));
         let why = reasons.collect::<Vec<_>>().join("; ");
-        if why.contains(VERIFYING) {
+        // Nodes of 0.9.0 say it only in the message.
+        if is_verifying || why.contains(VERIFYING) {
             began = runtime::now();
         }
         if began.elapsed() >= TIMEOUT || others.is_empty() {
