@@ -29,31 +29,45 @@ pub enum ViewError {
         /// What is damaged.
         what: String,
         why: String,
+        file: FileKind,
     },
+    /// The disk has answered with `EIO`.
+    #[error("reading the state failed: {why}")]
+    BadSector { why: String, file: FileKind },
     /// Only a later build can read this state, or apply this entry. Nothing is damaged.
     #[error(transparent)]
     Newer(#[from] Newer),
 }
 
-/// Whether a message reports `EIO`, with which a disk answers the read of a bad sector.
-fn reports_bad_sector(message: &str) -> bool {
-    // These are the texts of glibc and of musl.
-    message.contains("Input/output error") || message.contains("I/O error")
+/// The kind of file that has damage. It decides which repair is needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileKind {
+    /// One of RocksDB's tables. Each of its blocks has many rows, with their keys.
+    Table,
+    /// One of RocksDB's files of large values.
+    Blob,
+    /// Any other file, or none in particular.
+    Other,
 }
 
 impl ViewError {
     /// Whether the data has to come from another copy: it is wrong, or the disk can't read it.
     #[must_use]
     pub fn is_damage(&self) -> bool {
+        self.damaged_file().is_some()
+    }
+
+    /// `None` unless it is damage.
+    pub(crate) fn damaged_file(&self) -> Option<FileKind> {
         match self {
-            Self::Corrupt { .. } => true,
-            Self::Storage(why) => reports_bad_sector(why),
-            Self::DiskFull(_) | Self::Newer(_) => false,
+            Self::Corrupt { file, .. } | Self::BadSector { file, .. } => Some(*file),
+            Self::Storage(_) | Self::DiskFull(_) | Self::Newer(_) => None,
         }
     }
 
-    pub(crate) fn corrupt(what: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::Corrupt { what: what.into(), why: why.into() }
+    /// Damage that is not known to be in one of RocksDB's files.
+    pub fn corrupt(what: impl Into<String>, why: impl Into<String>) -> Self {
+        Self::Corrupt { what: what.into(), why: why.into(), file: FileKind::Other }
     }
 
     /// Why the group's row can't be used.

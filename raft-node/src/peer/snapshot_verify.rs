@@ -30,9 +30,9 @@ pub(super) fn verify(dir: &Path) -> Result<(), ReceiveError> {
         // The installation stops this node, and names the release that it needs.
         Ok(()) | Err(ViewError::Newer(_)) => Ok(()),
         Err(error @ ViewError::Corrupt { .. }) => Err(ReceiveError::SourceDamaged(error)),
-        Err(error @ (ViewError::Storage(_) | ViewError::DiskFull(_))) => {
-            Err(io::Error::other(error).into())
-        }
+        Err(
+            error @ (ViewError::Storage(_) | ViewError::BadSector { .. } | ViewError::DiskFull(_)),
+        ) => Err(io::Error::other(error).into()),
     }
 }
 

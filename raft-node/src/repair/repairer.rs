@@ -93,8 +93,8 @@ impl<L: RaftLog> Repairer<L> {
             self.state_was_replaced("the state was replaced by a verified snapshot", Vec::new());
         }
         if let Some(path) = self.state.store().lost_file() {
-            let why = "it was deleted or replaced".to_owned();
-            let error = ViewError::Corrupt { what: path.display().to_string(), why };
+            let error =
+                ViewError::corrupt(path.display().to_string(), "it was deleted or replaced");
             self.add(Damage { records: None, error });
         }
         let met = self.state.store().take_damage().map(|(key, error)| report_of(&key, error));

@@ -7,7 +7,7 @@ use crate::{
     keys::{self, BATCH},
     planted,
     types::{Incarnation, Offset},
-    view::{View, ViewError},
+    view::{FileKind, View, ViewError},
 };
 
 /// How far a check has got. A position stays valid in later views of the same group.
@@ -55,7 +55,7 @@ impl Damage {
     /// RocksDB's scans and compactions still read the damaged block.
     #[must_use]
     pub fn is_confined_to_batches(&self) -> bool {
-        self.records.is_some() && !self.error.to_string().contains(".sst")
+        self.records.is_some() && self.error.damaged_file() != Some(FileKind::Table)
     }
 }
 

@@ -12,6 +12,7 @@ use self_cell::self_cell;
 use super::{
     Guard,
     deferred::{Deferred, Overlaid},
+    error::storage,
     fronts::Fronts,
     hot_rows::HotRows,
     options::MIN_BLOB_BYTES,
@@ -19,54 +20,42 @@ use super::{
 use crate::{
     keys::{BATCH, Key},
     planted,
-    store::{SegmentFiles, reports_full_disk},
-    view::{View, ViewError, Visit, VisitKey},
+    store::SegmentFiles,
+    view::{FileKind, View, ViewError, Visit, VisitKey},
 };
-
-fn storage(error: rocksdb::Error) -> ViewError {
-    if super::error::is_damage(&error) {
-        ViewError::corrupt("a stored file", error.into_string())
-    } else if reports_full_disk(error.as_ref()) {
-        ViewError::DiskFull(error.into_string())
-    } else {
-        ViewError::Storage(error.into_string())
-    }
-}
 
 /// The state as of the last write to RocksDB, without the deferred rows.
 pub(super) struct Live<'a>(pub &'a DB);
 
-impl Live<'_> {
-    /// Scans batches, and shows a damaged blob as zeros. Users of this view need only the keys and
-    /// pointers of batches, and a trim must be able to remove one that is damaged on all replicas.
-    fn scan_batches(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        let mut next = Key::from_slice(from);
-        loop {
-            let rows = self.0.raw_iterator_opt(range(&next, to));
-            let mut advance = |key: &[u8], value: &[u8]| {
-                next = Key::from_slice(key);
-                next.push(0);
-                visit(key, value)
-            };
-            let Err(error) = scan(rows, &mut advance) else { return Ok(()) };
-            if !is_damaged_blob(&error) {
-                return Err(error);
-            }
-            // The failed step has verified the blocks that lead to this key.
-            let mut rows = self.0.raw_iterator_opt(unverified(&next, to));
-            rows.seek_to_first();
-            next = Key::from_slice(rows.key().ok_or(error)?);
-            if visit(&next, &[0; MIN_BLOB_BYTES as usize]).is_break() {
-                return Ok(());
-            }
+/// Scans batches, and shows a damaged blob as zeros. This is for callers that need only the keys and
+/// pointers of batches: a trim must be able to remove one that is damaged on all replicas.
+fn scan_keys<'a>(
+    open: impl Fn(ReadOptions) -> DBRawIteratorWithThreadMode<'a, DB>,
+    from: &[u8],
+    to: &[u8],
+    visit: &mut Visit<'_>,
+) -> Result<(), ViewError> {
+    let mut next = Key::from_slice(from);
+    loop {
+        let rows = open(range(&next, to));
+        let mut advance = |key: &[u8], value: &[u8]| {
+            next = Key::from_slice(key);
             next.push(0);
+            visit(key, value)
+        };
+        let Err(error) = scan(rows, &mut advance) else { return Ok(()) };
+        if !matches!(error, ViewError::Corrupt { file: FileKind::Blob, .. }) {
+            return Err(error);
         }
+        // The failed step has verified the blocks that lead to this key.
+        let mut rows = open(unverified(&next, to));
+        rows.seek_to_first();
+        next = Key::from_slice(rows.key().ok_or(error)?);
+        if visit(&next, &[0; MIN_BLOB_BYTES as usize]).is_break() {
+            return Ok(());
+        }
+        next.push(0);
     }
-}
-
-fn is_damaged_blob(error: &ViewError) -> bool {
-    let ViewError::Corrupt { why, .. } = error else { return false };
-    why.to_lowercase().contains("blob") && !why.contains(".sst")
 }
 
 impl View for Live<'_> {
@@ -80,7 +69,7 @@ impl View for Live<'_> {
             return Ok(());
         }
         if from.first() == Some(&BATCH) {
-            return self.scan_batches(from, to, visit);
+            return scan_keys(|options| self.0.raw_iterator_opt(options), from, to, visit);
         }
         scan(self.0.raw_iterator_opt(range(from, to)), visit)
     }
@@ -197,6 +186,14 @@ impl View for Frozen {
         self.rows.scan(from, to, visit)
     }
 
+    fn first_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
+        self.rows.over(KeysOf(&self.rows.store)).first_key(from, to)
+    }
+
+    fn front(&self, from: &Key, visit: &mut VisitKey<'_>) -> Result<(), ViewError> {
+        self.rows.over(KeysOf(&self.rows.store)).front(from, visit)
+    }
+
     fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
         self.rows.last_key(from, to)
     }
@@ -248,6 +245,28 @@ impl View for Stored {
         }
         last_key(self.snapshot().raw_iterator_opt(range(from, to)))
             .inspect_err(|error| self.note(from, error))
+    }
+}
+
+/// Shows the same keys of batches as apply sees, including those of damaged blobs.
+struct KeysOf<'a>(&'a Stored);
+
+impl View for KeysOf<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        self.0.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        if from >= to || from.first() != Some(&BATCH) {
+            return self.0.scan(from, to, visit);
+        }
+        let snapshot = self.0.snapshot();
+        scan_keys(|options| snapshot.raw_iterator_opt(options), from, to, visit)
+            .inspect_err(|error| self.0.note(from, error))
+    }
+
+    fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
+        self.0.last_key(from, to)
     }
 }
 

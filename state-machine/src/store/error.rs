@@ -6,7 +6,10 @@ use std::{
 };
 
 use super::FORMAT;
-use crate::{level::Newer, view::ViewError};
+use crate::{
+    level::Newer,
+    view::{FileKind, ViewError},
+};
 
 /// The store failed, and nothing was written.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +42,10 @@ pub enum StoreError {
         /// RocksDB's message.
         why: String,
     },
-    /// RocksDB failed for another reason, such as a failing disk.
+    /// The disk has answered with `EIO`.
+    #[error("the state in {} failed: {why}", dir.display())]
+    BadSector { dir: PathBuf, why: String },
+    /// RocksDB failed for another reason.
     #[error("the state in {} failed: {why}", dir.display())]
     Failed {
         dir: PathBuf,
@@ -67,6 +73,14 @@ impl StoreError {
         }
     }
 
+    fn is_bad_sector(&self) -> bool {
+        match self {
+            Self::BadSector { .. } => true,
+            Self::Io { source, .. } => is_bad_sector(source),
+            _ => false,
+        }
+    }
+
     /// Whether the cause is a full disk, or a quota that is used up.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
@@ -90,6 +104,12 @@ pub fn is_disk_full(error: &io::Error) -> bool {
         || matches!(inner.downcast_ref::<ViewError>(), Some(ViewError::DiskFull(_)))
 }
 
+/// Whether it is the error with which a disk answers the read of a bad sector.
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    error.raw_os_error() == Some(EIO)
+}
+
 /// Whether a message reports a full disk. This is only for errors that have no number and no type,
 /// as those of RocksDB and openraft.
 #[must_use]
@@ -108,6 +128,9 @@ impl From<StoreError> for ViewError {
             }
             StoreError::Newer { newer, .. } => newer.into(),
             other if other.is_disk_full() => Self::DiskFull(other.to_string()),
+            other if other.is_bad_sector() => {
+                Self::BadSector { why: other.to_string(), file: FileKind::Other }
+            }
             other => Self::Storage(other.to_string()),
         }
     }
@@ -116,9 +139,10 @@ impl From<StoreError> for ViewError {
 /// A view's error, about the store in `dir`.
 pub(crate) fn view(dir: &Path) -> impl Fn(ViewError) -> StoreError {
     move |error| match error {
-        ViewError::Corrupt { what, why } => {
+        ViewError::Corrupt { what, why, .. } => {
             StoreError::Damaged { dir: dir.to_owned(), why: format!("{what}: {why}") }
         }
+        ViewError::BadSector { why, .. } => StoreError::BadSector { dir: dir.to_owned(), why },
         ViewError::Storage(why) => StoreError::Failed { dir: dir.to_owned(), why },
         ViewError::DiskFull(why) => StoreError::DiskFull { dir: dir.to_owned(), why },
         ViewError::Newer(newer) => StoreError::Newer { dir: dir.to_owned(), newer },

@@ -8,8 +8,8 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Pointer, SEGMENT_SUFFIX};
-use crate::view::ViewError;
+use super::{Pointer, SEGMENT_SUFFIX, error::is_bad_sector};
+use crate::view::{FileKind, ViewError};
 
 /// Batches that are at most this far apart are read together, unless the gap is larger than the batch.
 const GAP: u64 = 16 << 10;
@@ -42,6 +42,10 @@ impl SegmentFiles {
                 match error.kind() {
                     io::ErrorKind::NotFound => ViewError::corrupt(what, "the file is missing"),
                     io::ErrorKind::UnexpectedEof => ViewError::corrupt(what, "it is cut short"),
+                    _ if is_bad_sector(&error) => ViewError::BadSector {
+                        why: format!("{what}: {error}"),
+                        file: FileKind::Other,
+                    },
                     _ => ViewError::Storage(format!("{what}: {error}")),
                 }
             })?;

@@ -110,10 +110,10 @@ pub fn answers<V: View>(reader: &Reader<V>) -> Result<Answers, ViewError> {
         let read: u64 = batches.iter().map(|b| u64::from(b.count)).sum();
         let end = batches.last().map_or(from, |b| Offset(b.first_offset.0 + u64::from(b.count)));
         if from < to && (read < to.0 - from.0 || end != to) {
-            return Err(ViewError::Corrupt {
-                what: format!("log {:?}", log.name.as_str()),
-                why: "records are missing".into(),
-            });
+            return Err(ViewError::corrupt(
+                format!("log {:?}", log.name.as_str()),
+                "records are missing",
+            ));
         }
         if let Some(middle) = batches.get(batches.len() / 2) {
             // The first record of that time is in the middle batch or before.

@@ -119,10 +119,12 @@ impl From<ViewError> for ApiError {
                 "this replica found damage in its own data ({error}), and has no intact copy yet. \
                  Try again, or ask another node. `quorate verify --deep` checks all replicas"
             )),
-            ViewError::Storage(_) | ViewError::DiskFull(_) => Self::internal(format!(
-                "this replica could not read its own data ({error}). The data need not be damaged: \
+            ViewError::Storage(_) | ViewError::BadSector { .. } | ViewError::DiskFull(_) => {
+                Self::internal(format!(
+                    "this replica could not read its own data ({error}). The data need not be damaged: \
                  ask another node, and check the disk of this one"
-            )),
+                ))
+            }
             ViewError::Newer(newer) => Self::internal(format!(
                 "this replica can't read its own data: {newer}. Ask another node"
             )),
@@ -172,7 +174,7 @@ mod tests {
     #[test]
     fn a_disk_that_fails_is_not_damage() {
         let failed = || ViewError::Storage("IO error: While pread".to_owned());
-        let damaged = || ViewError::Corrupt { what: "a batch".to_owned(), why: "CRC".to_owned() };
+        let damaged = || ViewError::corrupt("a batch", "CRC");
         let table = [
             (failed(), ErrorKind::Internal, Code::Internal, "IO error: While pread"),
             (damaged(), ErrorKind::Corrupt, Code::DataLoss, "a batch: CRC"),

@@ -105,7 +105,7 @@ impl DamageSignals {
     /// Reports a failure of the store if it is damage. Returns whether a repair will be attempted.
     pub fn report_failure(&self, failure: &StoreError) -> bool {
         let StoreError::Damaged { why, .. } = failure else { return false };
-        let error = ViewError::Corrupt { what: "the store".to_owned(), why: why.clone() };
+        let error = ViewError::corrupt("the store", why);
         self.report(Report::Found(Damage { records: None, error }));
         self.has_repairer.load(Ordering::Acquire)
     }

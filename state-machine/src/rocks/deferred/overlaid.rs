@@ -22,6 +22,13 @@ pub(in crate::rocks) struct Overlaid<V> {
     pub store: V,
 }
 
+impl<V> Overlaid<V> {
+    /// The same deferred rows over another view of the same store.
+    pub(in crate::rocks) fn over<W>(&self, store: W) -> Overlaid<W> {
+        Overlaid { rows: self.rows.clone(), store }
+    }
+}
+
 impl<V: View> View for Overlaid<V> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         match self.rows.as_ref().and_then(|rows| rows.get(key)) {
