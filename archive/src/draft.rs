@@ -50,6 +50,8 @@ struct Changed {
     /// The export continues the chain's log of this name across a fork, from this offset.
     continues_at: Option<u64>,
     blocks: Vec<Block>,
+    /// How many records have arrived.
+    records: u64,
     /// While a table's rows arrive: the offsets that the next one may have.
     row_offsets: Option<Range<u64>>,
 }
@@ -115,20 +117,45 @@ impl<'a> Draft<'a> {
     /// Call it before any response is added.
     pub async fn skip(&mut self, layout: Layout, groups: &[u32]) -> Result<()> {
         assert!(self.logs.is_empty() && self.deleted.is_empty(), "no cut is stored in part");
-        let last = self.writer.point().header();
         for &group in groups {
-            let ancestor = last.ancestor(layout, group);
-            let was_missing = last.missing.iter().any(|missing| missing.group == ancestor);
-            let current_ms = match last.current_ms_of(ancestor) {
-                Some(ms) if !was_missing => ms.max(self.writer.idle_until_ms().await?),
-                ms => ms.unwrap_or(0),
-            };
-            let patterns = &self.writer.archive.manifest().patterns;
-            let unselected = !patterns.iter().any(|pattern| layout.may_hold(group, pattern));
-            self.missing.push(MissingGroup { group, current_ms, unselected });
-            self.ends[group as usize] = Some(last.kept_position(layout, group));
+            self.mark_missing(layout, group, Vec::new()).await?;
         }
         Ok(())
+    }
+
+    /// Leaves these logs of a group as they are, after its cut has ended without completing them.
+    ///
+    /// The group counts as missing, although its other logs are stored. So no reader of any release
+    /// takes the round for complete, and no older chain is deleted in favour of one without them.
+    pub async fn leave_out(&mut self, layout: Layout, group: u32, logs: Vec<String>) -> Result<()> {
+        let end = self.ends.get(group as usize).copied().flatten();
+        let end = end.ok_or_else(|| bad_cut(format!("the cut of group {group} has not ended")))?;
+        self.mark_missing(layout, group, logs.clone()).await?.epoch_floor = end.epoch_floor;
+        for log in logs.iter().filter_map(|name| self.logs.remove(name)) {
+            self.records -= log.records;
+        }
+        Ok(())
+    }
+
+    /// Returns the position that the group keeps.
+    async fn mark_missing(
+        &mut self,
+        layout: Layout,
+        group: u32,
+        unreadable_logs: Vec<String>,
+    ) -> Result<&mut CutEnd> {
+        let last = self.writer.point().header();
+        let ancestor = last.ancestor(layout, group);
+        let was_missing = last.missing.iter().any(|missing| missing.group == ancestor);
+        let current_ms = match last.current_ms_of(ancestor) {
+            Some(ms) if !was_missing => ms.max(self.writer.idle_until_ms().await?),
+            ms => ms.unwrap_or(0),
+        };
+        let patterns = &self.writer.archive.manifest().patterns;
+        let unselected = !patterns.iter().any(|pattern| layout.may_hold(group, pattern));
+        self.missing.push(MissingGroup { group, current_ms, unselected, unreadable_logs });
+        self.missing.sort_by_key(|missing| missing.group);
+        Ok(self.ends[group as usize].insert(last.kept_position(layout, group)))
     }
 
     /// Adds the next response of a group's cut. Waits while the uploads are behind.
@@ -213,6 +240,7 @@ impl<'a> Draft<'a> {
                 return Err(bad_cut(format!("the batch at {offset} of {name:?} is damaged")));
             }
             log.next_offset = end;
+            log.records += u64::from(batch.count);
             self.records += u64::from(batch.count);
         }
         self.packer.add(Source { name: &name, incarnation, start_offset }, rows.rows, batches).await
@@ -244,7 +272,15 @@ impl<'a> Draft<'a> {
         let delta = LogDelta { state: Some(state), first_offset, ..LogDelta::default() };
         self.logs.insert(
             name.to_owned(),
-            Changed { incarnation, delta, next_offset, continues_at, blocks, row_offsets: None },
+            Changed {
+                incarnation,
+                delta,
+                next_offset,
+                continues_at,
+                blocks,
+                records: 0,
+                row_offsets: None,
+            },
         );
         Ok(())
     }
@@ -302,7 +338,10 @@ impl<'a> Draft<'a> {
         };
         for Address { log, block, .. } in self.packer.finish().await? {
             summary.stored_bytes += u64::from(block.stored_bytes);
-            self.logs.get_mut(&log).expect("a state precedes its batches").add_block(block);
+            // No round refers to the blocks of a log that was left out.
+            if let Some(log) = self.logs.get_mut(&log) {
+                log.add_block(block);
+            }
         }
 
         let manifest = self.writer.archive.manifest();
@@ -312,9 +351,8 @@ impl<'a> Draft<'a> {
         }
         let deleted_logs = self.deleted.into_iter().collect();
         let mut round = Round { deleted_logs, principals: self.principals, ..Round::default() };
-        let is_first_cut = |log: &Changed| {
-            log.delta.info().is_some_and(|info| last.current_ms_of(info.group).is_none())
-        };
+        let is_first_cut =
+            |log: &Changed| log.delta.info().is_some_and(|info| !last.has_cut_of(info));
         let needs_predecessor = last.round == 0 || self.logs.values().any(is_first_cut);
         let before = if needs_predecessor { self.writer.predecessor().await? } else { None };
         for (name, log) in self.logs {

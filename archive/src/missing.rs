@@ -1,6 +1,6 @@
-//! Rounds in which some groups have no cut, because they were unavailable.
+//! Rounds in which some groups have no complete cut, because they were unavailable or damaged.
 
-use quorate_proto::{copy::v1::CutEnd, route::Layout};
+use quorate_proto::{copy::v1::CutEnd, route::Layout, v1::LogInfo};
 
 use crate::format::{Header, MissingGroup};
 
@@ -24,6 +24,15 @@ impl Header {
             Some(missing) => Some(missing.current_ms).filter(|ms| *ms > 0),
             None => (self.round > 0).then(|| self.cuts_requested_ms()),
         }
+    }
+
+    /// Whether the chain has had a cut that would have included this log.
+    pub(crate) fn has_cut_of(&self, log: &LogInfo) -> bool {
+        let lacks_only_others = |missing: &MissingGroup| {
+            let logs = &missing.unreadable_logs;
+            missing.group == log.group && !logs.is_empty() && !logs.contains(&log.name)
+        };
+        self.current_ms_of(log.group).is_some() || self.missing.iter().any(lacks_only_others)
     }
 
     /// The group that had the logs of `group` in this round. The history of a group that was added

@@ -221,6 +221,17 @@ impl Admin {
         call!(self.accept_time(wire::AcceptTimeRequest { group, time_ms }))
     }
 
+    /// Replaces one batch that has no intact copy by placeholders, and returns the offset after it.
+    ///
+    /// # Errors
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead the log's group
+    /// - [`Conflict`](crate::ErrorKind::Conflict) if a replica or the archive has an intact copy
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable) while one may have
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run version 0.10.0
+    pub async fn give_up_records(&self, request: wire::GiveUpRecordsRequest) -> Result<u64> {
+        Ok(call!(self.give_up_records(request))?.next_offset)
+    }
+
     /// Reports where the replicas are, and each move. Without placement, the answer has no map.
     ///
     /// # Errors

@@ -27,6 +27,7 @@ pub use crate::{
     cursor::{commands::*, commit::CommitCursor},
     group::commands::*,
     logs::commands::*,
+    lost::commands::GiveUpRecords,
     mirror::{change::*, commands::*},
     placement::SetPlacement,
     producers::commands::*,
@@ -247,7 +248,7 @@ macro_rules! commands {
 }
 
 commands! {
-    CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel,
+    CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel, GiveUpRecords,
     EndProducer,
     SetRetention, Retain,
     SetCleanup, Compact,

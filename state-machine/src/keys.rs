@@ -41,6 +41,7 @@
 //! | ties     | `J` 0                                                           | [`crate::split::ties::RecordedSince`] |
 //! | ties     | `J` incarnation                                                 | the log's [`crate::split::ties`] |
 //! | map      | `V`                                                             | placement map |
+//! | lost     | `p`                                                             | the latest [`crate::lost::Placeholders`] |
 //! | access   | `A`                                                             | [`crate::access::AccessMeta`]|
 //! | access   | `A` name of a principal                                         | [`crate::access::Principal`] |
 //!
@@ -131,6 +132,8 @@ pub const STRETCH: u8 = b'S';
 pub const JOINT_STEP: u8 = b'J';
 /// Table of the placement map.
 pub const PLACEMENT: u8 = b'V';
+/// Table of the list of placeholders.
+pub const PLACEHOLDERS: u8 = b'p';
 
 fn key<const N: usize>(table: u8, numbers: [u64; N]) -> Key {
     let mut key = Key::new();
@@ -305,6 +308,12 @@ pub fn ties_since() -> Key {
 #[must_use]
 pub fn placement() -> Key {
     key(PLACEMENT, [])
+}
+
+/// The list of the latest placeholders.
+#[must_use]
+pub fn placeholders() -> Key {
+    key(PLACEHOLDERS, [])
 }
 
 /// Key of the row about links.

@@ -138,6 +138,8 @@ pub enum Form {
     Placement,
     /// The rows about ties between logs.
     Ties,
+    /// The list of placeholders.
+    Placeholders,
 }
 
 /// Every form except the kinds of commands, by its number, with the level that introduced it.
@@ -202,6 +204,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Log, 14, FormatLevel::SAFEGUARDS), // its savings, then another form
     (Form::Part, 4, FormatLevel::SAFEGUARDS), // packed, or with a sent size
     (Form::Log, 15, FormatLevel::SERVICE),    // how it ages, then another form
+    (Form::Placeholders, 1, FormatLevel::SERVICE),
 ];
 
 /// The meaning of a number.
@@ -313,6 +316,10 @@ mod tests {
                 _ => None,
             },
             Form::Ties => crate::split::ties::decode(Some(&bytes)).err().map(|why| why.to_string()),
+            Form::Placeholders => match crate::lost::decode(Some(&bytes)) {
+                Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
+                _ => None,
+            },
             Form::Record => return reads_field(number),
         };
         why.is_none_or(|why| !UNKNOWN.contains(&why.as_str()))
@@ -358,6 +365,7 @@ mod tests {
             Form::JointStep,
             Form::Placement,
             Form::Ties,
+            Form::Placeholders,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));

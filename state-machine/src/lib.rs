@@ -28,6 +28,7 @@
 //! | `producers` | deduplication of retried appends |
 //! | `record_times` | the index that finds records by their own timestamps |
 //! | `retention` | when records expire |
+//! | `lost` | placeholders for records without an intact copy |
 //! | `cursor` | named positions in a log, and the workers' claims |
 //! | `table` | the latest record of each key, and conditions on it |
 //! | `access` | principals and permissions |
@@ -59,6 +60,7 @@ pub mod level;
 pub mod limits;
 pub mod lineage;
 mod logs;
+pub mod lost;
 pub mod memory;
 pub mod mirror;
 pub mod outcome;

@@ -45,6 +45,8 @@ pub enum Accepted {
     Deleted(Incarnation),
     /// The log's first readable offset.
     Trimmed(Incarnation, Offset),
+    /// The log that has got a batch of placeholders.
+    GivenUp(Incarnation),
     /// A log's retention was enforced.
     Retained {
         incarnation: Incarnation,
@@ -285,6 +287,9 @@ pub enum Refused {
         /// The log's end.
         next_offset: Offset,
     },
+    /// These records can't be replaced by placeholders.
+    #[error("the records of log {log:?} were not given up: {why}")]
+    NotGivenUp { log: LogName, why: &'static str },
     /// The group holds as many logs as it may.
     #[error("the group holds {limit} logs, which is the limit")]
     TooManyLogs { limit: u64 },
@@ -592,6 +597,7 @@ impl Refused {
             Self::NoKeyAccess(_) => 51,
             Self::RowsNotReady(_) => 52,
             Self::PackedForTable(_) => 53,
+            Self::NotGivenUp { .. } => 54,
             Self::BadKey { .. } => 38,
             Self::KeyMismatch { .. } => 39,
             Self::TableFull { .. } => 40,

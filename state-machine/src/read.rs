@@ -5,9 +5,11 @@ mod batches;
 mod check;
 mod compaction;
 mod export;
+mod fingerprint;
 mod history;
 mod lag;
 mod links;
+mod lost;
 mod record_times;
 mod rescue;
 mod rows;
@@ -21,7 +23,9 @@ pub use self::{
     batches::{BatchChecksum, FoundBatches, StoredBatch},
     check::{CheckPosition, Checked, Damage, LogRange},
     export::Exported,
+    fingerprint::Fingerprint,
     lag::{CursorLag, LaggingCursors},
+    lost::{Holding, Loss},
     rows::{RowCheck, RowPage},
     stored_rows::{StoredRow, Sums},
 };

@@ -12,6 +12,7 @@ mod golden;
 mod handover;
 mod large_rows;
 mod locks;
+mod lost;
 mod mirror_contact;
 mod mirrored_topics;
 mod mirrors;

@@ -557,6 +557,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "accept_time"))
     }
 
+    /// `AdminService.GiveUpRecords`.
+    async fn give_up_records(
+        &self,
+        to: &Endpoint,
+        request: admin::GiveUpRecordsRequest,
+        timeout: Duration,
+    ) -> Result<admin::GiveUpRecordsResponse> {
+        Err(unsupported(to, "give_up_records"))
+    }
+
     /// `AdminService.TriggerSnapshot`.
     async fn trigger_snapshot(
         &self,
@@ -692,6 +702,7 @@ macro_rules! unary_rpcs {
             change_members(admin_service, admin::ChangeMembersRequest) -> admin::MembersResponse, write: true;
             set_member_goals(admin_service, admin::SetMemberGoalsRequest) -> admin::MembersResponse, write: true;
             get_member_goals(admin_service, admin::GetMemberGoalsRequest) -> admin::GetMemberGoalsResponse, write: false;
+            give_up_records(admin_service, admin::GiveUpRecordsRequest) -> admin::GiveUpRecordsResponse, write: true;
             accept_time(admin_service, admin::AcceptTimeRequest) -> admin::AcceptTimeResponse, write: true;
             raise_level(admin_service, admin::RaiseLevelRequest) -> admin::RaiseLevelResponse, write: true;
             trigger_snapshot(admin_service, admin::TriggerSnapshotRequest) -> admin::TriggerSnapshotResponse, write: true;

@@ -2,6 +2,7 @@
 
 mod continuity;
 mod coverage;
+mod lost_batch;
 mod stores;
 
 use std::{

@@ -228,6 +228,8 @@ impl AdminService for Admin {
             |admin, caller, request, deadline| admin.get_access(caller, request, deadline);
         explain_access(ExplainAccessRequest) -> ExplainAccessResponse =
             |admin, _, request, deadline| admin.explain_access(request, deadline);
+        give_up_records(GiveUpRecordsRequest) -> GiveUpRecordsResponse =
+            |admin, caller, request, deadline| admin.give_up(caller, request, deadline);
         trigger_snapshot(TriggerSnapshotRequest) -> TriggerSnapshotResponse =
             |admin, _, request, deadline| admin.snapshot(request, deadline);
         mark_digest(MarkDigestRequest) -> MarkDigestResponse =
@@ -327,6 +329,12 @@ needs! {
     wire::GetAccessRequest => Access, is_relayed;
     wire::ChangeAccessRequest => Access, is_audited;
     wire::ExplainAccessRequest => Access;
+}
+
+impl Needs for wire::GiveUpRecordsRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.extend([(Action::Operate, None), (Action::Trim, Some(self.log.as_str()))]);
+    }
 }
 
 impl Needs for wire::WhoAmIRequest {

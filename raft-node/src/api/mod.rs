@@ -44,6 +44,7 @@ pub mod join;
 mod levels;
 pub mod links;
 pub mod logs;
+mod lost_records;
 mod members;
 mod metadata;
 mod placement;

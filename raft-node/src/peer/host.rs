@@ -13,7 +13,7 @@ use quorate_proto::raft::v1 as pb;
 use quorate_state_machine::{store::ReadView, types::GroupId};
 use tokio::sync::broadcast;
 
-use super::{builds::Builds, handler::PeerHandler, hang_up::HangUp};
+use super::{builds::Builds, handler::PeerHandler, hang_up::HangUp, rows::Verification};
 use crate::{
     clock::AgreedClock,
     member::{NodeId, ReplicaId},
@@ -30,7 +30,16 @@ type Placement = dyn Fn(pb::PlacementCall) -> BoxFuture<'static, pb::NodeReport>
 /// Takes a group, and whether the view has to be proven current.
 type Views = dyn Fn(GroupId, bool) -> BoxFuture<'static, Result<ReadView, String>> + Send + Sync;
 
-type Verifier = dyn Fn(GroupId) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
+type Verifier = dyn Fn(GroupId) -> BoxFuture<'static, Result<Verification, String>> + Send + Sync;
+
+/// Takes a group, and the node to ask unless it is this one.
+type Copies = dyn Fn(
+        GroupId,
+        Option<NodeId>,
+        pb::CopyQuestion,
+    ) -> BoxFuture<'static, Result<Vec<pb::CopyReply>, String>>
+    + Send
+    + Sync;
 
 pub struct HostTable {
     client_address: String,
@@ -57,6 +66,8 @@ pub struct HostTable {
     views: OnceLock<Box<Views>>,
     /// Tells peers whether a state is intact, once the groups are running.
     verifier: OnceLock<Box<Verifier>>,
+    /// Finds out which members have a record, once the groups are running.
+    copies: OnceLock<Box<Copies>>,
     hang_ups: broadcast::Sender<HangUp>,
 }
 
@@ -80,6 +91,7 @@ impl HostTable {
             placement: OnceLock::new(),
             views: OnceLock::new(),
             verifier: OnceLock::new(),
+            copies: OnceLock::new(),
             hang_ups: broadcast::Sender::new(HANG_UPS),
         }
     }
@@ -161,8 +173,25 @@ impl HostTable {
         );
     }
 
-    pub(super) async fn verify(&self, group: GroupId) -> Result<(), String> {
+    pub(super) async fn verify(&self, group: GroupId) -> Result<Verification, String> {
         self.verifier.get().ok_or("the node is starting")?(group).await
+    }
+
+    /// Sets what answers questions about the copies of a record.
+    ///
+    /// # Panics
+    /// On the second call.
+    pub fn set_copies(&self, copies: Box<Copies>) {
+        assert!(self.copies.set(copies).is_ok(), "invariant: a node puts its groups together once");
+    }
+
+    pub(super) async fn copies(
+        &self,
+        group: GroupId,
+        asked: Option<NodeId>,
+        question: pb::CopyQuestion,
+    ) -> Result<Vec<pb::CopyReply>, String> {
+        self.copies.get().ok_or("the node is starting")?(group, asked, question).await
     }
 
     /// Sets the ids of the nodes in the configuration.

@@ -15,6 +15,7 @@ use quorate_state_machine::{
     read::{LogRange, StoredRow},
     store::ReadView,
     types::{GroupId, Incarnation, Offset},
+    view::ViewError,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,12 +26,25 @@ use super::{
     transport::{PeerAddress, TransportError},
     wire::WireError,
 };
-use crate::{raft::inspection, runtime};
+use crate::{
+    raft::{inspection, state_machine::Report},
+    runtime,
+};
 
 /// Bytes of rows in one answer, which has at least one row.
 const ANSWER_BYTES: usize = 1 << 20;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Nodes of release 0.9.0 report and recognise [`Verification::Pending`] only by this text.
+pub const VERIFYING: &str = "its data is still being verified";
+
+/// How far a replica has got with reading its state back, without finding damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verification {
+    Pending,
+    Passed,
+}
 
 fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), value)
@@ -46,38 +60,55 @@ pub(super) async fn answer(
     let Some(Body::Rows(pb::RowsRequest { group, current, page })) = frame.body else {
         return Err(error(Kind::Malformed, "an unexpected frame among requests for rows"));
     };
-    let Some(page) = page else {
-        let verified = shared.host.verify(GroupId(group)).await;
-        return verified.map(|()| pb::Rows::default()).map_err(|why| error(Kind::Unavailable, why));
-    };
-    let view = match view {
-        Some(view) => view.clone(),
-        None => {
-            let new = shared.host.view(GroupId(group), current).await;
-            view.insert(Arc::new(new.map_err(|why| error(Kind::Unavailable, why))?)).clone()
+    let group = GroupId(group);
+    let unavailable = |why: String| error(Kind::Unavailable, why);
+    let chosen_view = async {
+        if let Some(view) = view.as_ref() {
+            return Ok(view.clone());
         }
+        let new = shared.host.view(group, current).await.map_err(unavailable)?;
+        Ok::<_, pb::PeerError>(view.insert(Arc::new(new)).clone())
     };
-    runtime::blocking(move || read(&view, page)).await
+    match page {
+        None => match shared.host.verify(group).await.map_err(unavailable)? {
+            Verification::Passed => Ok(pb::Rows::default()),
+            Verification::Pending => Err(error(Kind::Verifying, VERIFYING)),
+        },
+        Some(Page::Copies(question)) => {
+            let copies = shared.host.copies(group, None, question).await.map_err(unavailable)?;
+            Ok(pb::Rows { copies, ..pb::Rows::default() })
+        }
+        Some(Page::FromKey(from)) => {
+            let view = chosen_view.await?;
+            runtime::blocking(move || to_page(inspection::intact_rows(&view, &from, ANSWER_BYTES)))
+                .await
+        }
+        Some(Page::Batches(range)) => {
+            let view = chosen_view.await?;
+            let log = Incarnation(range.incarnation);
+            let from = Offset(range.from_offset);
+            let range = LogRange { log, offsets: from..Offset(range.to_offset) };
+            let read = move || to_page(inspection::intact_batches(&view, &range, ANSWER_BYTES));
+            let page = runtime::blocking(read).await;
+            // This node's Raft log may have the batch that the peer needs.
+            if page.is_err()
+                && let Some(state) = shared.host.builds().state(group)
+            {
+                state.damage.report(Report::near(log, from));
+            }
+            page
+        }
+    }
 }
 
-fn read(view: &ReadView, page: Page) -> Result<pb::Rows, pb::PeerError> {
-    let rows = match page {
-        Page::FromKey(from) => inspection::intact_rows(view, &from, ANSWER_BYTES),
-        Page::Batches(range) => {
-            let offsets = Offset(range.from_offset)..Offset(range.to_offset);
-            view.batch_rows(
-                &LogRange { log: Incarnation(range.incarnation), offsets },
-                ANSWER_BYTES,
-            )
-        }
-    };
+fn to_page(rows: Result<Vec<StoredRow>, ViewError>) -> Result<pb::Rows, pb::PeerError> {
     let rows = rows.map_err(|why| error(Kind::Io, why.to_string()))?;
     let to_frame = |StoredRow { key, value }: StoredRow| pb::StateRow {
         crc32c: checksum(&key, &value),
         key: key.to_vec().into(),
         value,
     };
-    Ok(pb::Rows { rows: rows.into_iter().map(to_frame).collect() })
+    Ok(pb::Rows { rows: rows.into_iter().map(to_frame).collect(), ..pb::Rows::default() })
 }
 
 /// One view of a peer's replica. The peer closes a stream that stays idle.
@@ -117,7 +148,7 @@ impl RemoteView {
         from: Vec<u8>,
         current: bool,
     ) -> Result<Vec<StoredRow>, CallError> {
-        self.ask(Some(Page::FromKey(from.into())), current).await
+        self.rows(Page::FromKey(from.into()), current).await
     }
 
     /// The first batches of `range`, verified here: at least one.
@@ -130,7 +161,7 @@ impl RemoteView {
             from_offset: range.offsets.start.0,
             to_offset: range.offsets.end.0,
         };
-        let rows = self.ask(Some(Page::Batches(wanted)), false).await?;
+        let rows = self.rows(Page::Batches(wanted), false).await?;
         let mut next = range.offsets.start;
         for row in &rows {
             let batch = row.batch(range.log, next).map_err(|why| self.invalid(&why.to_string()))?;
@@ -142,16 +173,30 @@ impl RemoteView {
     /// Has the peer read its whole state back.
     ///
     /// # Errors
-    /// [`CallError`], also while the peer is reading, and if it finds damage.
-    pub async fn verify(&mut self) -> Result<(), CallError> {
-        self.ask(None, true).await.map(drop)
+    /// [`CallError`], also if it finds damage.
+    pub async fn verify(&mut self) -> Result<Verification, CallError> {
+        match self.ask(None, true).await {
+            Err(CallError::Remote { kind, message, .. })
+                if kind == Kind::Verifying || message == VERIFYING =>
+            {
+                Ok(Verification::Pending)
+            }
+            answer => answer.map(|_| Verification::Passed),
+        }
     }
 
-    async fn ask(
+    /// Which members have a record. The list of a release before 0.10.0 is empty.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn copies(
         &mut self,
-        page: Option<Page>,
-        current: bool,
-    ) -> Result<Vec<StoredRow>, CallError> {
+        question: pb::CopyQuestion,
+    ) -> Result<Vec<pb::CopyReply>, CallError> {
+        Ok(self.ask(Some(Page::Copies(question)), false).await?.copies)
+    }
+
+    async fn ask(&mut self, page: Option<Page>, current: bool) -> Result<pb::Rows, CallError> {
         let closed = || TransportError::Unreachable("the peer closed the stream".to_owned());
         // Any generation of the replica will do, so the frame is addressed to group 0.
         let identity = Some(self.client.me().frame(self.to.node_id, 0));
@@ -162,11 +207,15 @@ impl RemoteView {
         let reply = reply.map_err(|_| TransportError::Timeout(ANSWER_TIMEOUT))?;
         let reply = reply.ok_or_else(closed)??;
         self.client.check_reply(&self.to, reply.identity.as_ref())?;
-        let rows = match reply.body {
-            Some(Reply::Rows(page)) => page.rows,
-            Some(Reply::Error(error)) => return Err(self.client.remote(&self.to, error)),
-            _ => return Err(self.invalid("the reply answers another kind of request")),
-        };
+        match reply.body {
+            Some(Reply::Rows(page)) => Ok(page),
+            Some(Reply::Error(error)) => Err(self.client.remote(&self.to, error)),
+            _ => Err(self.invalid("the reply answers another kind of request")),
+        }
+    }
+
+    async fn rows(&mut self, page: Page, current: bool) -> Result<Vec<StoredRow>, CallError> {
+        let rows = self.ask(Some(page), current).await?.rows;
         if rows.iter().any(|row| checksum(&row.key, &row.value) != row.crc32c) {
             return Err(self.invalid("a row arrived damaged"));
         }

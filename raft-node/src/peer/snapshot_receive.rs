@@ -377,8 +377,13 @@ async fn verify(
     files: IncomingSnapshot,
     out: &Out,
 ) -> Result<IncomingSnapshot, Stop> {
-    let check = move || snapshot_verify::verify(files.complete_dir()?).map(|()| files);
-    let verified = out.with_signs_of_life(runtime::blocking(check)).await;
+    let read = move || snapshot_verify::verify(files.complete_dir()?).map(|found| (files, found));
+    let check = async {
+        let (files, damaged) = runtime::blocking(read).await?;
+        snapshot_verify::check_lost(shared, GroupId(offer.group), offer.from, damaged).await?;
+        Ok::<_, ReceiveError>(files)
+    };
+    let verified = out.with_signs_of_life(check).await;
     let Some(state) = shared.host.builds().state(GroupId(offer.group)) else {
         return Ok(verified?);
     };

@@ -6,7 +6,7 @@
 use std::{fs, io, path::Path, sync::Arc};
 
 use quorate_state_machine::{
-    read::{CheckPosition, Damage, StoredRow},
+    read::{CheckPosition, Damage, LogRange, StoredRow},
     store::{ReadView, Store, StoreOptions},
     view::ViewError,
 };
@@ -24,15 +24,15 @@ fn open(dir: &Path) -> Result<Store, ViewError> {
     Ok(Store::open_read_only(dir, &StoreOptions::default().open_files(OPEN_FILES))?)
 }
 
-/// Checks everything in the store in `dir`.
+/// A view of the closed store in `dir`.
 ///
 /// # Errors
-/// The first damage, or any other failure to read.
-pub fn verify(dir: &Path) -> Result<(), ViewError> {
-    verify_except(dir, |_| false).map(drop)
+/// It can't be opened, possibly because of damage.
+pub fn view_in(dir: &Path) -> Result<ReadView, ViewError> {
+    Ok(open(dir)?.view()?)
 }
 
-/// The same, but returns the damage that `is_expected`.
+/// Checks everything in the store in `dir`, and returns the damage that `is_expected`.
 ///
 /// # Errors
 /// The first other damage, or any other failure to read.
@@ -40,7 +40,7 @@ pub fn verify_except(
     dir: &Path,
     is_expected: impl Fn(&Damage) -> bool,
 ) -> Result<Vec<Damage>, ViewError> {
-    let view = open(dir)?.view()?;
+    let view = view_in(dir)?;
     let mut expected = Vec::new();
     let mut position = CheckPosition::Start;
     while position != CheckPosition::Done {
@@ -68,6 +68,24 @@ pub fn intact_rows(
             rows => return rows,
         }
     }
+}
+
+/// The first batches of `range`: at least one, also if the search for its first record leads through
+/// a damaged block before it.
+///
+/// # Errors
+/// The first batch can't be read.
+pub fn intact_batches(
+    view: &ReadView,
+    range: &LogRange,
+    max_bytes: usize,
+) -> Result<Vec<StoredRow>, ViewError> {
+    view.batch_rows(range, max_bytes).or_else(|error| {
+        let Some(damaged) = view.damaged_keys(range)? else { return Err(error) };
+        let next = view.row_at(range.log, damaged.offsets.end)?;
+        let first = next.filter(|row| row.batch(range.log, range.offsets.start).is_ok());
+        first.map(|row| vec![row]).ok_or(error)
+    })
 }
 
 /// A view of a new checkpoint of `state`, which is removed when the view is dropped.

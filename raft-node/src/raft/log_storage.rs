@@ -59,7 +59,7 @@ const DAMAGE_TIMEOUT: Duration = Duration::from_secs(60);
 const DAMAGE_PAUSE: Duration = Duration::from_millis(500);
 
 const KIND_BLANK: u8 = 0;
-pub(super) const KIND_NORMAL: u8 = 1;
+pub(crate) const KIND_NORMAL: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 
 /// The log of a group as openraft needs it. [`GroupLog`] implements and documents it; simulations

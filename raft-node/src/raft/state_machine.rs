@@ -39,7 +39,7 @@ use tokio::sync::watch;
 
 use self::snapshots::Snapshot;
 pub use self::{
-    damage::{DamageSignals, RefusedCopy, Report},
+    damage::{DamageSignals, Recovered, RefusedCopy, Report},
     interface::StateMachine,
     snapshots::snapshot_index_in,
 };

@@ -205,6 +205,11 @@ impl TailCache {
                     Accepted::Split(share) => divided |= share.phase == Phase::Divided,
                     Accepted::Trimmed(log, _) | Accepted::Compacted(log, _) => inner.changed(*log),
                     Accepted::Retained { incarnation, .. } => inner.changed(*incarnation),
+                    Accepted::GivenUp(log) => {
+                        batches.next().expect("apply writes one batch of placeholders");
+                        inner.changed(*log);
+                        inner.forget(*log);
+                    }
                     Accepted::Deleted(_) if planted::is("delete_forgets_recent") => {}
                     Accepted::Deleted(log) => {
                         inner.changed(*log);

@@ -8,6 +8,8 @@
 //! - `replacement`: makes a whole new state, if replacing batches is not enough.
 //! - `patching`: combines the rows of two replicas that are both damaged.
 //! - `sources`: gets intact batches from this replica, its peers or the archive.
+//! - `recovery`: finds intact batches in this node's Raft log, snapshot and cache.
+//! - `copies`: asks all members whether they have a record; `loss`: decides whether it may be given up.
 //! - `remaining`: verifies the replicas that remain, before another one is dropped.
 //! - `reads`: serves a reader that has met damage.
 //! - `unopened`: has `replacement` make the state for a replica that can't start without a new one.
@@ -15,12 +17,15 @@
 //! A repair is local. It changes neither the members, nor a vote, nor what any replica has applied.
 //! Nothing is dropped before its replacement is complete, verified and durable.
 
+mod copies;
 pub mod findings;
+pub mod loss;
 mod lost_files;
 pub mod node_files;
 mod patching;
 pub mod preload;
 mod reads;
+mod recovery;
 pub mod remaining;
 mod repairer;
 mod replacement;
@@ -103,17 +108,6 @@ impl RepairError {
     }
 }
 
-/// What an operator can do about records of which no copy is found.
-fn advice_on_loss(lost: &LogRange) -> String {
-    format!(
-        "Start the nodes that are down, and set `archive.url` if there is an archive. If the log has \
-         a mirror, save the records from there, because a trim reaches it too. Only if no other copy \
-         is left: get the log's name from `quorate verify --deep`, save its earlier records with \
-         `quorate read`, and delete them with the damaged ones by `quorate log trim LOG --before {}`",
-        lost.offsets.end
-    )
-}
-
 /// What all repairs of a node share.
 pub struct Repair {
     pub findings: Findings,
@@ -165,6 +159,11 @@ impl Repair {
         host.set_verifier(Box::new(move |group| {
             let repair = repair.upgrade();
             async move { repair.ok_or("the node is stopping")?.verify_own(group).await }.boxed()
+        }));
+        let repair = Arc::downgrade(self);
+        host.set_copies(Box::new(move |group, asked, question| {
+            let repair = repair.upgrade().ok_or("the node is stopping");
+            async move { repair?.copies(group, asked, question).await }.boxed()
         }));
     }
 

@@ -23,7 +23,11 @@ use super::{PROOF_TIMEOUT, Repair, repairer::search};
 use crate::{
     member::NodeId,
     membership::change::Members,
-    peer::{client::CallError, rows::RemoteView, transport::PeerAddress},
+    peer::{
+        client::CallError,
+        rows::{RemoteView, VERIFYING, Verification},
+        transport::PeerAddress,
+    },
     raft::{
         inspection,
         state_machine::{GroupState, Report},
@@ -31,9 +35,6 @@ use crate::{
     replicas::Replica,
     runtime::{self, Instant},
 };
-
-/// A refusal with this text ends without an operator. Other nodes and `rebuild` look for it.
-pub const VERIFYING: &str = "its data is still being verified";
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -52,13 +53,14 @@ const KEEP_FAILED: Duration = Duration::from_secs(2);
 pub struct Unverified {
     group: GroupId,
     reasons: String,
+    is_pending: bool,
 }
 
 impl Unverified {
     /// Whether a check is still running.
     #[must_use]
     pub fn is_pending(&self) -> bool {
-        self.reasons.contains(VERIFYING)
+        self.is_pending
     }
 }
 
@@ -110,6 +112,7 @@ impl Repair {
         timeout: Duration,
     ) -> Result<(), Unverified> {
         let mut reasons = BTreeMap::new();
+        let mut pending = BTreeSet::new();
         let ask = |voter: PeerAddress, pause| async move {
             runtime::sleep(pause).await;
             let answer = self.ask_to_verify(group, &voter).await;
@@ -123,8 +126,14 @@ impl Repair {
         // The loop also ends if all voters run a release that can't verify.
         let passed = async {
             while let Some((voter, answer)) = answers.next().await {
+                pending.remove(&voter.node_id);
                 match answer {
-                    Some(Ok(())) => break,
+                    Some(Ok(Verification::Passed)) => break,
+                    Some(Ok(Verification::Pending)) => {
+                        pending.insert(voter.node_id);
+                        reasons.insert(voter.node_id, VERIFYING.to_owned());
+                        answers.push(ask(voter, POLL));
+                    }
                     Some(Err(why)) => {
                         reasons.insert(voter.node_id, why);
                         answers.push(ask(voter, POLL));
@@ -137,7 +146,11 @@ impl Repair {
             return Ok(());
         }
         let reasons = reasons.iter().map(|(node, why)| format!("Node {node}: {why}"));
-        Err(Unverified { group, reasons: Vec::from_iter(reasons).join(". ") })
+        Err(Unverified {
+            group,
+            reasons: Vec::from_iter(reasons).join(". "),
+            is_pending: !pending.is_empty(),
+        })
     }
 
     /// `None` if the voter's release does not know the request.
@@ -145,7 +158,7 @@ impl Repair {
         self: &Arc<Self>,
         group: GroupId,
         voter: &PeerAddress,
-    ) -> Option<Result<(), String>> {
+    ) -> Option<Result<Verification, String>> {
         if voter.node_id == self.client.me().node_id {
             return Some(self.verify_own(group).await);
         }
@@ -158,13 +171,16 @@ impl Repair {
     }
 
     /// The result of a recent check of this node's replica. Without one, it starts a check.
-    pub(super) async fn verify_own(self: &Arc<Self>, group: GroupId) -> Result<(), String> {
+    pub(super) async fn verify_own(
+        self: &Arc<Self>,
+        group: GroupId,
+    ) -> Result<Verification, String> {
         let replicas = self.replicas.get().and_then(Weak::upgrade);
         let replica = replicas.and_then(|replicas| replicas.running_one(group));
         let replica = replica.ok_or("its replica is not running")?;
         if !replica.group().state().damage.has_repairer.load(Ordering::Acquire) {
             // A simulated replica has no files to verify.
-            return Ok(());
+            return Ok(Verification::Passed);
         }
         if let Some(why) = self.findings.obstacle(group) {
             return Err(format!("its data is damaged, and {why}"));
@@ -180,7 +196,7 @@ impl Repair {
                 if *members == current && asked.elapsed() < KEEP_PASSED + *took =>
             {
                 *asked = runtime::now();
-                return Ok(());
+                return Ok(Verification::Passed);
             }
             Some(Check::Failed { why, at }) if at.elapsed() < KEEP_FAILED => {
                 return Err(why.clone());
@@ -190,7 +206,7 @@ impl Repair {
                 self.edge.spawn(self.clone().check(replica, current));
             }
         }
-        Err(VERIFYING.to_owned())
+        Ok(Verification::Pending)
     }
 
     async fn check(self: Arc<Self>, replica: Arc<Replica>, members: LogIndex) {

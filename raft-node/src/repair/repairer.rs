@@ -16,7 +16,7 @@ use quorate_state_machine::{
 };
 
 use super::{
-    Repair, RepairError, advice_on_loss, findings::Subject, replacement, sources::Sources,
+    Repair, RepairError, findings::Subject, loss, recovery, replacement, sources::Sources,
 };
 use crate::{
     backoff::Backoff,
@@ -33,7 +33,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The pause after a failed attempt doubles up to this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// A trim is advised once the pause has grown to this. Until then, another replica may still rescue
+/// Giving up is advised once the pause has grown to this. Until then, another replica may still rescue
 /// the records from a damaged file.
 const ADVISE_AT: Duration = Duration::from_secs(4);
 
@@ -67,6 +67,10 @@ impl Repair {
         log: L,
     ) -> impl Future<Output = ()> + Send + use<L> {
         state.damage.has_repairer.store(true, Ordering::Release);
+        let shared_log = log.in_segments().map(Arc::new);
+        if let Some(shared) = &shared_log {
+            *state.damage.log.lock() = Arc::downgrade(shared);
+        }
         let mut repairer = Repairer {
             repair: self,
             store: Arc::downgrade(&state.store()),
@@ -79,6 +83,7 @@ impl Repair {
             blocked_apply: false,
         };
         async move {
+            let _shared_log = shared_log;
             loop {
                 runtime::next_beat(CHECK_EVERY).await;
                 repairer.round().await;
@@ -105,6 +110,7 @@ impl<L: RaftLog> Repairer<L> {
                 Err(error) => tracing::warn!(%error, "can't examine reported damage"),
             }
         }
+        self.note_lost_keys();
         if self.has_news() {
             self.next_attempt = runtime::now();
         }
@@ -113,18 +119,79 @@ impl<L: RaftLog> Repairer<L> {
         }
         let began = runtime::now();
         if let Err(error) = self.attempt().await {
-            self.open.clone().iter().for_each(|damage| self.blocked(damage, &error));
+            // Damage that is confined to batches has got its own reason and advice.
+            let mut waiting = self.open.clone();
+            waiting.retain(|damage| !damage.is_confined_to_batches());
+            waiting.iter().for_each(|damage| self.blocked(damage, &error));
+        }
+        match self.recover().await {
+            // The next round stores them.
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => tracing::error!(%error, "can't search the Raft log for damaged records"),
         }
         // An attempt that copies a large state before it fails must not keep the disk busy.
         self.next_attempt = runtime::now() + self.backoff.next_pause().max(began.elapsed() * 4);
     }
 
-    /// Whether apply has begun to wait, or the lost records were trimmed.
+    fn damaged_records(&self) -> Vec<LogRange> {
+        self.open.iter().filter_map(|damage| damage.records.clone()).collect()
+    }
+
+    fn note_lost_keys(&self) {
+        let has_keys = |range: &LogRange| {
+            let key = || self.state.store().view()?.key_at(range.log, range.offsets.start);
+            runtime::in_place(key).is_ok_and(|key| key.is_some())
+        };
+        let logs = self.open.iter().filter_map(|damage| {
+            let range = damage.records.as_ref()?;
+            (!damage.is_confined_to_batches() || !has_keys(range)).then_some(range.log)
+        });
+        let logs = logs.collect();
+        *self.state.damage.lost_keys.lock() = logs;
+    }
+
+    /// Searches this node for the records that an attempt has left damaged. That reads the whole Raft
+    /// log, so it is done once for each damage. Returns whether it has found further batches.
+    async fn recover(&self) -> Result<bool, RepairError> {
+        let signals = &self.state.damage;
+        let damaged = self.damaged_records();
+        if damaged.is_empty() {
+            signals.searched.lock().clear();
+            signals.recovered.lock().clear();
+        }
+        if damaged.iter().all(|range| signals.searched.lock().contains(range)) {
+            *signals.searched.lock() = damaged;
+            return Ok(false);
+        }
+        let mut found = recovery::search(&self.repair, &self.state, &self.log, &damaged).await?;
+        let view = self.state.store().view()?;
+        // An earlier find may be the last copy, until the state has it.
+        let mut recovered = signals.recovered.lock().clone();
+        recovered.retain(|earlier| {
+            let LogRange { log, offsets } = &earlier.records;
+            let stored = runtime::in_place(|| view.row_at(*log, offsets.start));
+            !matches!(stored, Ok(Some(_)))
+        });
+        found.batches.retain(|new| recovered.iter().all(|earlier| earlier.row.key != new.row.key));
+        let has_more = !found.batches.is_empty();
+        recovered.extend(found.batches);
+        *signals.recovered.lock() = recovered;
+        if found.is_complete {
+            *signals.searched.lock() = damaged;
+        }
+        Ok(has_more)
+    }
+
+    /// Whether apply has begun to wait, or the lost records were trimmed or given up.
     fn has_news(&mut self) -> bool {
         let blocks_apply = self.state.damage.blocks_apply.load(Ordering::Acquire);
         let blocked_before = std::mem::replace(&mut self.blocked_apply, blocks_apply);
         let is_gone = |lost: &mut LogRange| {
-            self.state.store().view().is_ok_and(|view| view.still_stored(lost) == Ok(None))
+            self.state.store().view().is_ok_and(|view| {
+                view.still_stored(lost) == Ok(None)
+                    || matches!(view.placeholders_at(lost.log, lost.offsets.start), Ok(Some(_)))
+            })
         };
         self.lost.take_if(is_gone).is_some() || (blocks_apply && !blocked_before)
     }
@@ -175,7 +242,12 @@ impl<L: RaftLog> Repairer<L> {
             self.lost = Some(lost.clone());
             // The records of a deleted file may still come back from the snapshot.
             if self.backoff.peek() >= ADVISE_AT && self.state.store().lost_file().is_none() {
-                why = format!("{why}. {}", advice_on_loss(lost));
+                match loss::advice(&self.state, lost) {
+                    Ok(advice) => why = format!("{why}. {advice}"),
+                    Err(error) => {
+                        tracing::warn!(%error, "can't read the damaged log's description")
+                    }
+                }
             }
         }
         self.repair.findings.blocked(&subject, why);
@@ -184,6 +256,7 @@ impl<L: RaftLog> Repairer<L> {
     async fn attempt(&mut self) -> Result<(), RepairError> {
         let repair = self.repair.clone();
         let mut sources = Sources::new(&repair, self.state.replica().group, None);
+        sources.recovered = self.state.damage.recovered.lock().clone();
         for damage in self.open.clone().into_iter().filter(Damage::is_confined_to_batches) {
             let range = damage.records.as_ref().expect("the damage is confined to batches");
             match self.replace_batches(&mut sources, range).await {
@@ -249,11 +322,18 @@ impl<L: RaftLog> Repairer<L> {
                         rows.last().expect("there is at least one").next_offset()?;
                     stride = 1;
                 }
-                // A batch that nobody has must not keep the later ones damaged. Its length is unknown.
+                // A batch that nobody has must not keep the later ones damaged.
                 Err(error) => {
+                    let key = runtime::in_place(|| view()?.key_at(rest.log, rest.offsets.start))?;
+                    match key.filter(|_| matches!(error, RepairError::NoCopy(_))) {
+                        Some(key) => rest.offsets.start = Offset(key.last_offset.0 + 1),
+                        // Its length is unknown, or each further batch may take as long to fail.
+                        None => {
+                            rest.offsets.start.0 += stride;
+                            stride += stride.div_ceil(2);
+                        }
+                    }
                     failure.get_or_insert(error);
-                    rest.offsets.start.0 += stride;
-                    stride += stride.div_ceil(2);
                 }
             }
             tokio::task::yield_now().await;
@@ -271,6 +351,7 @@ impl<L: RaftLog> Repairer<L> {
         self.store = Arc::downgrade(&self.state.store());
         // The waiting reports are about the old files.
         self.state.damage.take_reports();
+        self.state.damage.searched.lock().clear();
         let before = std::mem::take(&mut self.open);
         carried.into_iter().for_each(|damage| self.add(damage));
         for damage in before {
@@ -319,10 +400,7 @@ fn covers(known: &Damage, new: &Damage) -> bool {
 fn report_of(key: &[u8], error: ViewError) -> Report {
     let number = |at: usize| Some(u64::from_be_bytes(key.get(at..at + 8)?.try_into().ok()?));
     match (key.first(), number(1), number(9)) {
-        (Some(&BATCH), Some(log), Some(offset)) => Report::Near(LogRange {
-            log: Incarnation(log),
-            offsets: Offset(offset)..Offset(u64::MAX),
-        }),
+        (Some(&BATCH), Some(log), Some(offset)) => Report::near(Incarnation(log), Offset(offset)),
         _ => Report::Found(Damage { records: None, error }),
     }
 }

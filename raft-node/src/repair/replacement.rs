@@ -243,6 +243,7 @@ pub(super) async fn replace(
     let needs = Needs { index: LogIndex(state.snapshot_index()), current: false };
     // If the damage prevents a view, everything comes from the others.
     let mut sources = Sources::new(repair, state.replica().group, old.view().ok());
+    sources.recovered = state.damage.recovered.lock().clone();
     if log.state().purged.is_some() {
         sources.unverified = old.unverified_view().ok();
     }

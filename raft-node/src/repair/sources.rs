@@ -17,7 +17,10 @@ use quorate_state_machine::{
 use super::{Repair, RepairError, patching::applied_by};
 use crate::{
     peer::{client::CallError, rows::RemoteView, transport::PeerAddress},
-    raft::inspection::PAGE_BYTES,
+    raft::{
+        inspection::{self, PAGE_BYTES},
+        state_machine::Recovered,
+    },
     runtime,
 };
 
@@ -102,6 +105,7 @@ pub(super) struct Sources<'a> {
     pub unreadable: Option<LogRange>,
     /// The damaged state without a check of its blocks, if batches may be rescued from it.
     pub unverified: Option<ReadView>,
+    pub recovered: Vec<Recovered>,
 }
 
 impl<'a> Sources<'a> {
@@ -115,6 +119,7 @@ impl<'a> Sources<'a> {
             used: BTreeSet::new(),
             unreadable: None,
             unverified: None,
+            recovered: Vec::new(),
         }
     }
 
@@ -132,6 +137,18 @@ impl<'a> Sources<'a> {
         target: &ReadView,
     ) -> Result<Vec<StoredRow>, RepairError> {
         let cut = runtime::in_place(|| target.last_cut(range.log))?;
+        let first = range.offsets.start;
+        if let Some(placeholders) = runtime::in_place(|| target.placeholders_at(range.log, first))?
+        {
+            self.used.insert("the placeholders that an operator has asked for".to_owned());
+            return Ok(vec![placeholders.row()]);
+        }
+        let is_wanted =
+            |found: &&Recovered| found.records.has(range.log, first) && found.cut == cut;
+        if let Some(found) = self.recovered.iter().find(is_wanted) {
+            self.used.insert("this node's Raft log or snapshot".to_owned());
+            return Ok(vec![found.row.clone()]);
+        }
         let reached = target.applied().unwrap_or_default().index;
         let has_other_cuts = |own: &Arc<ReadView>| {
             own.applied().unwrap_or_default().index < cut
@@ -141,7 +158,7 @@ impl<'a> Sources<'a> {
             // Its batches may be those of the other fork, so they are not rescued either.
             self.unreadable = None;
         } else if let Some(own) = &self.own {
-            match runtime::in_place(|| own.batch_rows(range, PAGE_BYTES)) {
+            match runtime::in_place(|| inspection::intact_batches(own, range, PAGE_BYTES)) {
                 Ok(rows) => return Ok(rows),
                 Err(error) => tracing::debug!(%error, "this replica can't supply {range}"),
             }
@@ -175,11 +192,7 @@ impl<'a> Sources<'a> {
                 }
             }
         }
-        let first = LogRange {
-            log: range.log,
-            offsets: range.offsets.start..Offset(range.offsets.start.0 + 1),
-        };
-        let lacking = self.unreadable_from(range).unwrap_or(first);
+        let lacking = self.unreadable_from(range).unwrap_or(LogRange::at(range.log, first));
         let batch = self.repair.archived(target, &lacking).await?;
         let own = self.own.as_ref().filter(|own| own.applied().unwrap_or_default().index >= cut);
         let states: Vec<&ReadView> = own.map(|own| &**own).into_iter().chain([target]).collect();
@@ -243,11 +256,10 @@ fn archived_row(
     target: &ReadView,
     states: &[&ReadView],
 ) -> Result<StoredRow, RepairError> {
-    let computed = target.sums_before(log, batch.first_offset)?;
     if let Some(stored) = states.iter().find_map(|state| state.stored_sums(log, batch)) {
         return Ok(StoredRow::of_batch(log, stored, batch));
     }
-    let row = StoredRow::of_batch(log, computed, batch);
+    let row = StoredRow::of_batch(log, target.sums_before(log, batch.first_offset)?, batch);
     // If the next key is damaged too, the last batch of the damage shows any difference.
     if states.iter().any(|state| matches!(state.has_other_savings(&row), Ok(true))) {
         let why = "an archiver of version 0.8.0 has left out the sizes of compressed batches";

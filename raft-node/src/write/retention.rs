@@ -7,7 +7,11 @@
 //! second until the next scan of the list, a few to an entry, and the leader reads beforehand what
 //! apply will need from its disk.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_state_machine::{
     clock::Stamp,
@@ -84,26 +88,35 @@ pub async fn run(
     }
 }
 
-/// Brings the oldest batches of these logs into memory.
-async fn read_ahead(group: &Group, logs: &[Due], stamp: Stamp) {
+/// Brings the oldest batches of these logs into memory. Returns the logs that have to wait for a
+/// repair: a key that is damaged on all replicas would stop apply, and with it the whole group.
+async fn read_ahead(group: &Group, logs: &[Due], stamp: Stamp) -> BTreeSet<Incarnation> {
     let store = group.store();
-    let logs: Vec<Due> =
-        logs.iter().filter(|(.., log)| !store.knows_oldest(*log)).cloned().collect();
+    let mut damaged = group.state().damage.lost_keys.lock().clone();
+    let is_unread = |log: &Incarnation| !store.knows_oldest(*log) && !damaged.contains(log);
+    let logs: Vec<Due> = logs.iter().filter(|(.., log)| is_unread(log)).cloned().collect();
     if logs.is_empty() {
-        return;
+        return damaged;
     }
-    let read = runtime::blocking(move || {
-        let view = store.view()?;
-        logs.iter().try_for_each::<_, Result<(), ViewError>>(|(_, name, _)| {
+    let group = group.id.0;
+    let read = move || {
+        let view = store.view().map_err(ViewError::from);
+        let preview = |name: &LogName| {
+            let view = view.as_ref().map_err(ViewError::clone)?;
             match view.log(name)?.and_then(|log| log.retention) {
                 Some(retention) => view.first_kept(name, &retention, stamp).map(drop),
                 None => Ok(()),
             }
-        })
-    });
-    if let Err(error) = read.await {
-        tracing::error!(group = group.id.0, %error, "can't read the oldest records of a log");
-    }
+        };
+        for (_, name, log) in &logs {
+            if let Err(error) = preview(name) {
+                tracing::error!(group, %error, "can't read the oldest records of a log");
+                damaged.extend(error.is_damage().then_some(*log));
+            }
+        }
+        damaged
+    };
+    runtime::blocking(read).await
 }
 
 /// Proposes a check of these logs, portion by portion, for as long as this node leads.
@@ -126,11 +139,15 @@ async fn carry_out(
     let mut answers = VecDeque::new();
     while !logs.is_empty() && group.role() == Role::Leader {
         let (began, some) = (runtime::now(), &logs[..portion.min(logs.len())]);
-        read_ahead(group, some, stamps.now()).await;
+        let damaged = read_ahead(group, some, stamps.now()).await;
         for answer in answers.drain(..(answers.len() + some.len()).saturating_sub(ON_THEIR_WAY)) {
             count(answer).await;
         }
         for (_, name, incarnation) in some {
+            if damaged.contains(incarnation) {
+                logs = &logs[1..];
+                continue;
+            }
             let command = Command::Retain(Retain { name: name.clone(), incarnation: *incarnation });
             // Clients go first: at the admission limit, the rest waits for the next portion.
             let Ok(permit) = admission.admit(command.encoded_len()) else { break };

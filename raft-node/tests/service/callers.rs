@@ -95,6 +95,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("SplitGroup", admin::SplitGroupRequest::default()),
         row("GetPlacement", admin::GetPlacementRequest {}),
         row("ChangePlacement", admin::ChangePlacementRequest::default()),
+        row("GiveUpRecords", admin::GiveUpRecordsRequest { log: name(), ..Default::default() }),
         row("TriggerSnapshot", admin::TriggerSnapshotRequest::default()),
         row("MarkDigest", admin::MarkDigestRequest::default()),
         row("DigestAt", admin::DigestAtRequest::default()),

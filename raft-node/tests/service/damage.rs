@@ -17,7 +17,10 @@ use std::{
 
 use quorate_local::until;
 use quorate_proto::{
-    admin::v1::{BatchDigestsRequest, StatusRequest, StatusResponse, TriggerSnapshotRequest},
+    admin::v1::{
+        BatchDigestsRequest, GiveUpRecordsRequest, StatusRequest, StatusResponse,
+        TriggerSnapshotRequest,
+    },
     v1::{ErrorKind, Level},
 };
 use quorate_state_machine::level::FormatLevel;
@@ -95,7 +98,7 @@ impl Scene {
         let cluster = Cluster::start(3, &format!("reads.cache_mb = 1\n{settings}")).await;
         let incarnation = create(&mut cluster.logs(cluster.leader().await), LOG).await;
         for n in 0..3 {
-            cluster.wait_for(n, "shares segments", |now| now.level >= FormatLevel::SEALS.0).await;
+            cluster.wait_for(n, "has its level", |now| now.level >= FormatLevel::SERVICE.0).await;
         }
         Self { cluster, kind, incarnation, records: 0 }
     }
@@ -105,6 +108,15 @@ impl Scene {
         let mut scene = Self::start(kind, settings).await;
         scene.append(RECORDS).await;
         scene.settle(0..3).await;
+        scene
+    }
+
+    /// The same with records that no Raft log has.
+    async fn without_raft_logs(kind: Kind) -> Self {
+        let scene = Self::filled(kind, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
+        for n in 0..3 {
+            scene.purged(n).await;
+        }
         scene
     }
 
@@ -164,16 +176,33 @@ impl Scene {
         self.cluster.leader().await;
     }
 
-    /// Waits until a node's alarm advises a trim, and returns its offset.
-    async fn advised_trim(&self, n: usize) -> u64 {
+    /// Waits until a node's alarm advises giving records up, and returns their offsets.
+    async fn advised_loss(&self, n: usize) -> Range<u64> {
+        let offsets = |advice: &str| {
+            let (from, before) = advice.split('`').next()?.split_once(" --before ")?;
+            Some(from.parse().ok()?..before.parse().ok()?)
+        };
         let look = async || {
             let status = self.cluster.admin(n).status(StatusRequest {}).await;
             let alarms = format!("{:?}", status.map(|status| status.into_inner().alarms));
-            let advice = alarms.split_once(" log trim LOG --before ");
+            let advice = alarms.split_once(" log give-up LOG --from ");
             assert!(advice.is_none_or(|(first, _)| first.contains("a mirror")), "{alarms}");
-            advice.and_then(|(_, rest)| rest.split('`').next()?.parse().ok()).ok_or(alarms)
+            advice.and_then(|(_, rest)| offsets(rest)).ok_or(alarms)
         };
         until(TIMEOUT, look).await.expect("advice")
+    }
+
+    /// Gives up the first batch of `offsets`, and returns the offset after it.
+    async fn give_up(&self, offsets: Range<u64>, lost_nodes: &[u64]) -> Result<u64, tonic::Status> {
+        let request = GiveUpRecordsRequest {
+            log: LOG.to_owned(),
+            incarnation: None,
+            from_offset: offsets.start,
+            to_offset: offsets.end,
+            lost_nodes: lost_nodes.to_vec(),
+        };
+        let answer = self.cluster.admin(self.cluster.leader().await).give_up_records(request).await;
+        Ok(answer?.into_inner().next_offset)
     }
 
     fn damage_raft_log(&self, n: usize, offset: u64) {
@@ -293,11 +322,17 @@ async fn a_reader_sees_no_error_and_the_operator_sees_the_repair() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damage_waits_under_an_alarm_for_the_last_intact_copy() {
-    let mut scene = Scene::filled(BLOB, NO_SCRUB).await;
+    let mut scene = Scene::without_raft_logs(BLOB).await;
     scene.cluster.stop(2).await;
     (0..2).for_each(|n| scene.damage(n, 7));
     refused(read(&mut scene.cluster.logs(0), all(LOG, Level::Eventual)).await, ErrorKind::Corrupt);
     scene.alarm(0, "data_damaged").await;
+    let names_the_node = async || {
+        let refusal = scene.give_up(7..8, &[]).await.expect_err("node 3 has a copy");
+        refusal.message().contains("--lost-node 3").then_some(()).ok_or(refusal)
+    };
+    until(TIMEOUT, names_the_node).await.expect("a reason");
+    refused(scene.give_up(8..9, &[3]).await, ErrorKind::Conflict);
     scene.cluster.run(2);
     for n in 0..2 {
         scene.repaired(n, "offset 7 ").await;
@@ -325,20 +360,26 @@ async fn a_damaged_snapshot_is_never_installed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sender_that_stays_damaged_gives_way() {
-    let mut scene = Scene::start(BLOB, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
-    let leader = scene.leave_one_behind().await;
+    let mut scene = Scene::start(TABLE, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
+    scene.leave_one_behind().await;
     for n in 0..2 {
         scene.purged(n).await;
-        scene.damage(n, 7);
     }
+    // A running node would repair the block from its cache.
+    for n in 0..2 {
+        scene.cluster.kill(n);
+        lost::destroy_a_key(&scene, n);
+    }
+    (0..2).for_each(|n| scene.cluster.run(n));
+    let leader = scene.cluster.leader().await;
     scene.cluster.run(2);
     let other = (1 - leader) as u64 + 1;
     let names_other = |status: &StatusResponse| {
         status.alarms.iter().any(|alarm| alarm.name == "data_damaged" && alarm.node_id == other)
     };
     scene.wait(2, "tries the other sender", names_other).await;
-    // Nobody has the record, so the operator gives it up.
-    sdk(&scene.cluster).trim_log(LOG, 8, None).await.expect("a trim");
+    // Nobody has the records, so the operator deletes them.
+    sdk(&scene.cluster).trim_log(LOG, RECORDS, None).await.expect("a trim");
     scene.cluster.wait_for(2, "catches up", |now| now.applied_index > RECORDS).await;
 }
 

@@ -53,8 +53,31 @@ impl Missing {
     }
 }
 
+/// The first of these logs, and the number of the others.
+pub fn name_logs(logs: &[String]) -> String {
+    const SHOWN: usize = 5;
+    let names: Vec<String> = logs.iter().take(SHOWN).map(|log| format!("{log:?}")).collect();
+    match logs.len() {
+        1 => format!("log {}", names[0]),
+        0..=SHOWN => format!("logs {}", names.join(", ")),
+        all => format!("logs {} and {} more", names.join(", "), all - SHOWN),
+    }
+}
+
 /// What a round has of a group that it lacks.
 pub fn describe(missing: &MissingGroup) -> String {
+    if !missing.unreadable_logs.is_empty() {
+        let age = match missing.current_ms {
+            0 => "may be absent from this chain".to_owned(),
+            ms => format!("may be as old as {}", units::timestamp(ms)),
+        };
+        return format!(
+            "{} had records without an intact copy, and {age}. The other logs of group {} are \
+             current, so atomic steps across them may be incomplete",
+            name_logs(&missing.unreadable_logs),
+            missing.group
+        );
+    }
     let logs = match missing.current_ms {
         0 => "this chain has none of its logs".to_owned(),
         ms => format!("its logs are as of {}", units::timestamp(ms)),

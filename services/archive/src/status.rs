@@ -109,7 +109,7 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
         let found = point.iter().flat_map(Point::gaps);
         gaps.extend(found.map(|gap| Gap::new(gap, chain.accepted_through)));
         if let Some(point) = point {
-            missing = point.header().lacking().copied().collect();
+            missing = point.header().lacking().cloned().collect();
             logs = point.logs().len();
             let infos = point.logs().map(|log| &log.info);
             partial_topics = patterns::all_divided(&archive.manifest().patterns, infos);

@@ -37,6 +37,9 @@ pub enum Error {
     /// A run has left out logs that it may read again.
     #[error("the source allows all of the link's logs again")]
     PermissionReturned,
+    /// A run has left out logs whose lost records were repaired or given up since.
+    #[error("the source can read all of the link's logs again")]
+    DamageEnded,
     /// A run has met topics with new partitions that the link doesn't cover.
     #[error("the link has to be extended to {}", crate::topics::name_topics(.0))]
     TopicsGrew(BTreeSet<String>),

@@ -253,6 +253,21 @@ impl Packer {
         requests.all()
     }
 
+    /// Sends the records that have arrived of a log which the cut doesn't complete, and leaves it
+    /// `partial`. Its cursors and producers are dropped, because they may be past those records.
+    pub fn interrupt(&mut self, name: &str) -> Vec<Request> {
+        let has_state = self.pending.get(name).is_some_and(|update| update.state.is_some());
+        let update = has_state.then(|| self.pending.remove(name)).flatten();
+        let Some(mut update) = update else { return Vec::new() };
+        self.with_records.remove(name);
+        let known = known_after(self.known.remove(name), &update);
+        self.known.extend(known.map(|known| (name.to_owned(), known)));
+        let mut requests = Requests::new(self);
+        requests.records_ahead(&mut update);
+        requests.push(vec![piece(&mut update)]);
+        requests.all()
+    }
+
     /// Ends the cut. The first requests have no cursors, and should take effect before the second ones are sent: a cursor
     /// may stand for records in another group.
     pub fn finish(&mut self) -> [Vec<Request>; 2] {

@@ -86,12 +86,16 @@ impl Mirror {
                 Error::Superseded
                     | Error::GroupReturned
                     | Error::PermissionReturned
+                    | Error::DamageEnded
                     | Error::TopicsGrew(_)
                     | Error::Split
             );
             self.observe(Observation::RunEnded((!is_in_order).then_some(&error)));
             match error {
-                Error::Superseded | Error::GroupReturned | Error::PermissionReturned => {}
+                Error::Superseded
+                | Error::GroupReturned
+                | Error::PermissionReturned
+                | Error::DamageEnded => {}
                 Error::TopicsGrew(topics) => {
                     service.grown.extend(topics);
                     continue;

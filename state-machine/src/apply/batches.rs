@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::session::Session;
 use crate::{
     keys::{self, BATCH, BatchKey},
+    lost::Placeholders,
     record_times,
     table::compaction,
     types::Offset,
@@ -42,6 +43,16 @@ impl<V: View> Session<'_, V> {
         self.appended.entry(key.incarnation).or_default().push(key);
     }
 
+    /// Replaces the batches at the placeholders' offsets, without reading their keys.
+    pub(crate) fn put_placeholders(&mut self, placeholders: Placeholders) {
+        let of = placeholders.key.incarnation;
+        let Range { start, end } = placeholders.offsets();
+        let row = placeholders.row();
+        self.writes.delete_range(keys::batches_from(of, start), keys::batches_from(of, end));
+        self.writes.put(row.key, row.value);
+        self.placeholders.entry(of).or_default().push(placeholders);
+    }
+
     fn valid_in_view(&mut self, log: &LogMeta) -> &mut Range<Offset> {
         self.reshaped.entry(log.incarnation).or_insert(log.start_offset..Offset(u64::MAX))
     }
@@ -56,6 +67,9 @@ impl<V: View> Session<'_, V> {
         let trimmed = own.partition_point(|key| key.last_offset < log.start_offset);
         own.drain(..trimmed);
         own.insert(0, key);
+        if let Some(placeholders) = self.placeholders.get_mut(&log.incarnation) {
+            placeholders.retain(|kept| kept.key.last_offset >= log.start_offset);
+        }
     }
 
     /// Deletes the batch that holds `offset`, and all later ones. The caller updates the log.
@@ -64,6 +78,9 @@ impl<V: View> Session<'_, V> {
         let valid = self.valid_in_view(log);
         valid.end = valid.end.min(offset);
         self.appended.entry(of).or_default().retain(|key| key.last_offset < offset);
+        if let Some(placeholders) = self.placeholders.get_mut(&of) {
+            placeholders.retain(|kept| kept.key.last_offset < offset);
+        }
         self.writes
             .delete_range(keys::batches_from(of, offset), keys::after_incarnation(BATCH, of));
     }
@@ -81,7 +98,9 @@ impl<V: View> Session<'_, V> {
         log: &LogMeta,
         mut visit: impl FnMut(BatchKey) -> ControlFlow<()>,
     ) -> Result<(), ViewError> {
-        if self.reshaped.contains_key(&log.incarnation) {
+        if self.reshaped.contains_key(&log.incarnation)
+            || self.placeholders.contains_key(&log.incarnation)
+        {
             let mut next = log.start_offset;
             while let Some(batch) = self.batch_at(log, next)?
                 && visit(batch).is_continue()
@@ -109,6 +128,10 @@ impl<V: View> Session<'_, V> {
         offset: Offset,
     ) -> Result<Option<BatchKey>, ViewError> {
         let of = log.incarnation;
+        let mut placeholders = self.placeholders.get(&of).into_iter().flatten();
+        if let Some(found) = placeholders.rfind(|found| found.offsets().contains(&offset)) {
+            return Ok(Some(found.key));
+        }
         let valid = self.reshaped.get(&of);
         let from = keys::batches_from(of, valid.map_or(offset, |valid| valid.start.max(offset)));
         let stored = self.view.first_key(&from, &keys::after_incarnation(BATCH, of))?;

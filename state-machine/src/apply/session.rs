@@ -17,6 +17,7 @@ use crate::{
     keys::{self, BATCH, BatchKey, CHUNK, CURSOR, EXPIRY, HOLD, Key, PRODUCER},
     level::FormatLevel,
     limits::{DIGEST_MARKS, MAX_MARKED_LOGS},
+    lost::Placeholders,
     mirror::Link,
     planted,
     producers::Head,
@@ -54,6 +55,8 @@ pub(crate) struct Session<'v, V> {
     pub(crate) appended: BTreeMap<Incarnation, Vec<BatchKey>>,
     /// For copies that this session has cut or refilled: the view's batches count only in this range.
     pub(super) reshaped: BTreeMap<Incarnation, Range<Offset>>,
+    /// The placeholders of this session. They hide all other batches at their offsets.
+    pub(super) placeholders: BTreeMap<Incarnation, Vec<Placeholders>>,
     /// Batches and deleted ranges, in order. [`Self::finish`] adds the cached rows.
     pub(crate) writes: Writes,
     /// What the digest of the current entry is made of.
@@ -89,6 +92,7 @@ impl<'v, V: View> Session<'v, V> {
             cleared_tables: BTreeSet::new(),
             appended: BTreeMap::new(),
             reshaped: BTreeMap::new(),
+            placeholders: BTreeMap::new(),
             writes: Writes::default(),
             folded: Vec::with_capacity(FOLDED_BYTES),
             changes: 0,

@@ -1,6 +1,6 @@
 //! A state's rows in the form in which one replica repairs another.
 //!
-//! Batches change only when a mirror's copy is cut, so each may come from an archive, or from any
+//! Intact batches change only when a mirror's copy is cut, so each may come from an archive, or from any
 //! replica that has applied the same cuts. All other rows have to come from one view.
 
 use std::ops::ControlFlow::{Break, Continue};
@@ -35,7 +35,7 @@ impl Sums {
         Self { plain_bytes: log.total_bytes, saved_bytes: log.savings.total_bytes }
     }
 
-    pub(super) fn before(key: &BatchKey) -> Self {
+    pub(crate) fn before(key: &BatchKey) -> Self {
         Self { plain_bytes: key.bytes_before, saved_bytes: key.saved_before }
     }
 }
@@ -321,6 +321,10 @@ impl<V: View> Reader<V> {
         let row = &self.batch_rows(&LogRange { log, offsets: previous..first }, 0)?[0];
         if row.next_offset()? != first {
             return Err(damaged_batch(log, first, "it begins within another batch"));
+        }
+        // The sums count the lost batch, whose size is unknown.
+        if row.batch(log, previous)?.is_given_up() {
+            return Err(damaged_batch(log, first, "its key is lost, and it follows placeholders"));
         }
         row.sums_after()
     }

@@ -30,13 +30,20 @@ impl Store {
         if live.is_from_another_fork(row).map_err(&failed)? {
             return Ok(());
         }
+        // Neither must one that the other replicas have given up meanwhile.
+        let placeholders =
+            live.placeholders_at(key.incarnation, key.last_offset).map_err(&failed)?;
+        if placeholders.is_some_and(|placeholders| placeholders.row() != *row) {
+            return Ok(());
+        }
         self.db.put_opt(&row.key, &row.value, &self.unlogged).map_err(error::rocks(&self.dir))?;
         // A compaction drops the damaged version, on which the collection of blobs would fail.
         self.deleted.lock().add(&row.key, &Key::from_vec(row.next_key()));
         Ok(())
     }
 
-    /// A view whose scans also show damaged blocks. It is only for [`Reader::rescue`].
+    /// A view whose scans also show damaged blocks. It is only for [`Reader::rescue`] and
+    /// [`Reader::fingerprint`].
     pub fn unverified_view(&self) -> Result<ReadView, StoreError> {
         Reader::new(self.frozen().unverified()).map_err(error::view(&self.dir))
     }

@@ -129,6 +129,27 @@ pub enum LogCommand {
         #[arg(long, value_name = "OFFSET")]
         before: u64,
     },
+    /// Replace records that have no intact copy by placeholders
+    #[command(after_help = "Example:\n  quorate log give-up clicks --from 1000 --before 1001\n\n\
+        The alarm data_damaged names the offsets. Each lost record becomes an empty record with the \
+        header quorate-lost, and all other records stay. The cluster refuses this while a replica, or \
+        the archive in archive.url, may have an intact copy. It can't be undone.")]
+    GiveUp {
+        /// The log's name
+        name: String,
+        /// The first lost offset
+        #[arg(long, value_name = "OFFSET")]
+        from: u64,
+        /// The offset after the lost records
+        #[arg(long, value_name = "OFFSET")]
+        before: u64,
+        /// Give up the copies on this node too, which will never return; can be repeated
+        #[arg(long, value_name = "ID")]
+        lost_node: Vec<u64>,
+        /// Don't ask for confirmation; required in scripts
+        #[arg(long)]
+        yes: bool,
+    },
     /// Delete a log with all its records
     #[command(after_help = "Example:\n  \
         quorate log delete orders --yes\n\n\

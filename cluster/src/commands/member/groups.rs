@@ -138,6 +138,19 @@ impl Group {
         self.ask_leader(async |leader| leader.admin.accept_time(self.number, time_ms).await).await
     }
 
+    /// Gives up one lost batch, and returns the offset after it. The inner error names an intact copy.
+    pub async fn give_up(
+        &self,
+        request: &quorate_proto::admin::v1::GiveUpRecordsRequest,
+    ) -> Result<Result<u64, Error>, Failure> {
+        let ask = async |leader: &Leader| match leader.admin.give_up_records(request.clone()).await
+        {
+            Err(error) if error.kind() != ErrorKind::Conflict => Err(error),
+            answer => Ok(answer),
+        };
+        self.ask_leader(ask).await
+    }
+
     /// Asks this group's leader about the splits that would give the cluster `groups` groups.
     pub async fn plan_splits(
         &self,

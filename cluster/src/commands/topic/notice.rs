@@ -79,6 +79,7 @@ impl Subject {
                 LogCommand::ReadLevel { name, .. }
                 | LogCommand::ArchiveReads { name, .. }
                 | LogCommand::Describe { name, .. }
+                | LogCommand::GiveUp { name, .. }
                 | LogCommand::Trim { name, .. } => on(name, "describe"),
             },
             _ => return None,

@@ -63,7 +63,7 @@ fn an_archive_that_begins_without_a_group_gets_it_when_it_returns() {
 }
 
 #[test]
-fn a_record_without_an_intact_copy_stops_only_the_backup_of_its_group() {
+fn a_record_without_an_intact_copy_stops_only_the_backup_of_its_log() {
     let mut cluster = Cluster::another(2);
     // A batch of this size is stored once, in a segment.
     append(&cluster, "rotten", &format!("markerx{}", quorate_local::noise(0, 40_000)));
@@ -84,7 +84,7 @@ fn a_record_without_an_intact_copy_stops_only_the_backup_of_its_group() {
 
     let folder = cluster.path("archive").display().to_string();
     let once = ["archive", "run", "--to", &folder, "--once"];
-    fails_with(&cluster, &once, &format!("can't archive group {group}"));
+    fails_with(&cluster, &once, "can't archive log \"rotten\"");
     assert_eq!(cluster.json(&["archive", "status", &folder])["missing_groups"], json!([group]));
     cluster.ok(&["restore", "--from", &folder, "--logs", &healthy, "--prefix", "old/", "--yes"]);
     assert_eq!(cluster.ok(&["read", &format!("old/{healthy}")]), "well\n");

@@ -16,6 +16,7 @@ use quorate_state_machine::{
     limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
     lineage::MAX_ANCESTORS,
     outcome::LogDescription,
+    read::LogRange,
     split::ties::Tie,
     store::ReadView,
     topic,
@@ -28,6 +29,7 @@ use super::{
     probe::KEY_FRAMING_BYTES,
     rest::{RESPONSE_BYTES, ReadBatches, Rest, change},
     ties,
+    unreadable::Unreadable,
 };
 use crate::{
     api::{errors::ApiError, logs, read::Packings},
@@ -52,6 +54,8 @@ pub(super) struct Known {
     journal: Journal,
     /// The view of the last cut.
     applied: Option<LogIndex>,
+    /// `None`: the caller can't do without a log, so its cut fails at a lost batch.
+    unreadable: Option<Unreadable>,
 }
 
 #[derive(Default)]
@@ -86,6 +90,7 @@ impl Known {
             journal,
             logs: BTreeMap::new(),
             applied: None,
+            unreadable: None,
         }
     }
 
@@ -95,6 +100,19 @@ impl Known {
 
     pub(super) fn accepting(self, packings: Packings) -> Self {
         Self { packings, ..self }
+    }
+
+    pub(super) fn skipping_unreadable(self, skips: bool) -> Self {
+        Self { unreadable: skips.then(Unreadable::new), ..self }
+    }
+
+    /// Fails once a log that was left out can continue.
+    pub(super) fn check_unreadable(
+        &mut self,
+        view: &ReadView,
+        read: ReadBatches<'_>,
+    ) -> Result<(), ApiError> {
+        self.unreadable.as_mut().map_or(Ok(()), |logs| logs.check(view, read))
     }
 
     fn matches(&self, name: &LogName) -> bool {
@@ -172,6 +190,7 @@ impl Known {
         view: &'a ReadView,
         with_batches: bool,
         end: CutEnd,
+        suspects: Vec<LogRange>,
     ) -> Result<Cut<'a>, ApiError> {
         let applied = LogIndex(end.log_index);
         let touched = match self.applied.replace(applied) {
@@ -194,7 +213,19 @@ impl Known {
             unseen.extend(self.logs.remove_entry(&name));
         }
         let (after, queued, rest, end) = (None, VecDeque::new(), None, Some(end));
-        Ok(Cut { known: self, view, with_batches, unseen, page, after, listed, queued, rest, end })
+        Ok(Cut {
+            known: self,
+            view,
+            with_batches,
+            unseen,
+            page,
+            after,
+            listed,
+            queued,
+            rest,
+            end,
+            suspects,
+        })
     }
 
     /// The logs that are exported. A topic's pattern passes over those that are merely named like
@@ -235,6 +266,8 @@ pub(super) struct Cut<'a> {
     rest: Option<Rest>,
     /// `None` once it is sent.
     end: Option<CutEnd>,
+    /// Damaged records, which are tried before the earlier batches of their logs are sent.
+    suspects: Vec<LogRange>,
 }
 
 impl Cut<'_> {
@@ -250,6 +283,8 @@ impl Cut<'_> {
         while bytes < RESPONSE_BYTES {
             let Some(change) = self.next_change(read)? else {
                 response.end = self.end.take();
+                response.unreadable =
+                    self.known.unreadable.iter().flat_map(Unreadable::to_wire).collect();
                 break;
             };
             let saved: usize = change.batches.iter().map(|batch| batch.saved_bytes()).sum();
@@ -264,9 +299,7 @@ impl Cut<'_> {
             if let Some(change) = self.queued.pop_front() {
                 return Ok(Some(change));
             }
-            if let Some(rest) = &mut self.rest
-                && let Some(change) = rest.next_change(self.view, read, self.known.packings)?
-            {
+            if let Some(change) = self.next_of_rest(read)? {
                 return Ok(Some(change));
             }
             self.rest = None;
@@ -283,6 +316,20 @@ impl Cut<'_> {
             let Some(log) = self.page.pop_front() else { return Ok(None) };
             self.compare(log)?;
         }
+    }
+
+    /// `None` once the current log is complete, or left out.
+    fn next_of_rest(&mut self, read: ReadBatches<'_>) -> Result<Option<LogChange>, ApiError> {
+        let Some(rest) = &mut self.rest else { return Ok(None) };
+        let change = rest.next_change(self.view, read, self.known.packings);
+        if change.is_err()
+            && let Some(logs) = &mut self.known.unreadable
+            && let Some((name, record)) = rest.unreadable()
+        {
+            logs.add(name, record);
+            return Ok(None);
+        }
+        change
     }
 
     /// Whether the first of the caller's unseen logs is not in the view.
@@ -305,6 +352,9 @@ impl Cut<'_> {
     fn compare(&mut self, log: LogDescription) -> Result<(), ApiError> {
         let log = self.view.with_attributes(log)?;
         let known = self.unseen.remove(&log.name);
+        if self.known.unreadable.as_ref().is_some_and(|logs| logs.has(&log.name)) {
+            return Ok(());
+        }
         let common = known.as_ref().map(|known| self.known.common_end(self.view, &known.log, &log));
         let from = common.transpose()?.flatten().unwrap_or_default();
         past::check_length(&log, from)?;
@@ -360,7 +410,7 @@ impl Cut<'_> {
         let KnownState { log: known, cursors: sent_cursors } = known.unwrap_or_default();
         let refills = self.known.for_link && self.known.follows_forks;
         let rest = self.with_batches.then(|| Rest::new(self.view, &log, &known, from, refills));
-        let rest = rest.transpose()?;
+        let rest = rest.transpose()?.map(|rest| rest.suspecting(&self.suspects));
         let rows_from = rest.as_ref().and_then(|rest| rest.rows_from).map(|offset| offset.0);
         if rows_from.is_some()
             || rest.as_ref().is_some_and(Rest::has_earlier)

@@ -133,6 +133,7 @@ impl Export {
         let mut known =
             Known::new(group, patterns(&open)?, link.is_some(), open.follows_forks, journal)
                 .excluding(excluded(&open)?)
+                .skipping_unreadable(open.skips_unreadable)
                 .accepting(read::Packings::of(&open.packings));
         let opened = self.open(&open, link.as_ref()).await?;
         let layout = opened.layout();
@@ -167,9 +168,16 @@ impl Export {
                     if !std::mem::replace(&mut has_cut, true) {
                         runtime::in_place(|| known.check(&view, &read))?;
                     }
+                    runtime::in_place(|| known.check_unreadable(&view, &read))?;
+                    // A mirror keeps the batches before a lost one. An archive would discard them.
+                    let mut suspects = Vec::new();
+                    if open.skips_unreadable && link.is_none() {
+                        suspects.clone_from(&replica.group().state().damage.searched.lock());
+                    }
                     let history = Some(past::point_to_wire(group.0, view.history_point()?));
-                    let mut cut =
-                        runtime::in_place(|| known.cut(&view, !asked.without_batches, end))?;
+                    let mut cut = runtime::in_place(|| {
+                        known.cut(&view, !asked.without_batches, end, suspects)
+                    })?;
                     while let Some(mut response) = runtime::in_place(|| cut.next_response(&read))? {
                         response.history = history;
                         if !asked.without_batches {

@@ -17,6 +17,7 @@ pub(super) mod past;
 mod probe;
 mod rest;
 mod ties;
+mod unreadable;
 
 use std::sync::Arc;
 

@@ -135,9 +135,9 @@ pub(super) fn check_content(
         };
         is_same &= is_idle && known.last_crc32c.is_none()
             || match batch_at(read, log, Offset(end.0 - 1)) {
-                // A damaged batch that the caller already has must not stop its export.
+                // A lost batch that the caller already has must not stop its export.
                 Err(error) if error.is_damage() => true,
-                found => found?.is_none_or(is_known),
+                found => found?.is_none_or(|batch| batch.is_given_up() || is_known(batch)),
             };
     }
     if is_same {

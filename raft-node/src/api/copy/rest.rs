@@ -47,6 +47,10 @@ pub(super) struct Rest {
     kept: Range<Offset>,
     /// That its table is complete.
     pub(super) complete: bool,
+    /// Records that are read before anything is sent, because they may have no intact copy.
+    suspects: Vec<Offset>,
+    /// The damaged record at which it has failed.
+    unreadable: Option<Offset>,
 }
 
 impl Rest {
@@ -69,6 +73,8 @@ impl Rest {
             earlier_step: CHANGE_RECORDS,
             kept: NOTHING,
             complete: false,
+            suspects: Vec::new(),
+            unreadable: None,
         };
         let Some(table) = &log.table else { return Ok(this) };
         let is_cut = end.0 < known.next_offset;
@@ -107,6 +113,21 @@ impl Rest {
         Ok(this)
     }
 
+    /// Makes it fail at once if it would fail at one of these damaged ranges.
+    pub(super) fn suspecting(mut self, damaged: &[LogRange]) -> Self {
+        for range in damaged.iter().filter(|range| range.log == self.log.incarnation) {
+            let first = range.offsets.start.max(self.batches.start);
+            self.suspects
+                .extend((first < range.offsets.end.min(self.batches.end)).then_some(first));
+        }
+        self
+    }
+
+    /// The log and the record, if [`Self::next_change`] has failed at a damaged batch.
+    pub(super) fn unreadable(&self) -> Option<(LogName, LogRange)> {
+        Some((self.log.name.clone(), LogRange::at(self.log.incarnation, self.unreadable?)))
+    }
+
     pub(super) fn has_earlier(&self) -> bool {
         !self.earlier.is_empty()
     }
@@ -117,6 +138,9 @@ impl Rest {
         read: ReadBatches<'_>,
         packings: Packings,
     ) -> Result<Option<LogChange>, ApiError> {
+        while let Some(offset) = self.suspects.pop() {
+            self.read(read, offset..Offset(offset.0 + 1))?;
+        }
         let mut next = change(&self.log.name, self.log.shown());
         let rows = self.next_rows(view)?;
         if !rows.is_empty() {
@@ -125,7 +149,12 @@ impl Rest {
         } else if !self.batches.is_empty() {
             let from = self.batches.start;
             let to = self.batches.end.min(Offset(from.0.saturating_add(CHANGE_RECORDS)));
-            let batches = self.read(read, from..to)?;
+            let mut batches = self.read(read, from..to)?;
+            // Placeholders may stand for several batches, of which the caller has the first ones.
+            let first = &mut batches[0];
+            if first.first_offset < from && first.is_given_up() {
+                *first = StoredBatch::of_placeholders(from..first.next_offset(), first.timestamp);
+            }
             self.batches.start = batches[batches.len() - 1].next_offset();
             next.batches = packings.whole_batches(batches)?;
         } else if self.has_earlier() {
@@ -180,12 +209,14 @@ impl Rest {
 
     /// At least one batch.
     fn read(
-        &self,
+        &mut self,
         read: ReadBatches<'_>,
         offsets: Range<Offset>,
     ) -> Result<Vec<StoredBatch>, ApiError> {
         let from = offsets.start;
-        let batches = read(&LogRange { log: self.log.incarnation, offsets }, RESPONSE_BYTES)?;
+        let batches = read(&LogRange { log: self.log.incarnation, offsets }, RESPONSE_BYTES);
+        self.unreadable = batches.as_ref().is_err_and(ViewError::is_damage).then_some(from);
+        let batches = batches?;
         if batches.is_empty() {
             let name = &self.log.name;
             return Err(ApiError::corrupt(format!(

@@ -62,6 +62,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::Overflow { .. }
         | Refused::Undecodable(_)
         | Refused::BadCopy { .. }
+        | Refused::NotGivenUp { .. }
         | Refused::NoTable(_)
         | Refused::NoKeyAccess(_)
         | Refused::TtlWithoutTable(_)

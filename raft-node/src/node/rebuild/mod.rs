@@ -45,7 +45,7 @@ use crate::{
         remembered,
     },
     observe::exit::ExitCode,
-    repair::remaining::VERIFYING,
+    peer::rows::VERIFYING,
     runtime,
 };
 

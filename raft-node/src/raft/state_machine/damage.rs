@@ -5,10 +5,11 @@
 //! its entries are skipped, and no snapshot is built.
 
 use std::{
+    collections::BTreeSet,
     io,
     path::Path,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -17,14 +18,15 @@ use std::{
 use openraft::storage::EntryResponder;
 use parking_lot::Mutex;
 use quorate_state_machine::{
-    read::{Damage, LogRange},
+    read::{Damage, LogRange, StoredRow},
     store::{Store, StoreError, StoreOptions},
-    types::LogPoint,
+    types::{Incarnation, LogIndex, LogPoint, Offset},
     view::ViewError,
 };
 
 use super::{GroupState, OpenState};
 use crate::{
+    log_store::GroupLog,
     member::NodeId,
     raft::{generations, types::TypeConfig},
     runtime::{self, Instant},
@@ -53,6 +55,23 @@ pub enum Report {
     Anywhere,
 }
 
+impl Report {
+    /// A read from this offset on has failed.
+    #[must_use]
+    pub fn near(log: Incarnation, offset: Offset) -> Self {
+        Self::Near(LogRange { log, offsets: offset..Offset(u64::MAX) })
+    }
+}
+
+/// An intact batch that this node has outside the replica's state.
+#[derive(Clone, Debug)]
+pub struct Recovered {
+    pub records: LogRange,
+    /// The log's last cut. After another one, a mirror's copy may have other records there.
+    pub cut: LogIndex,
+    pub row: StoredRow,
+}
+
 /// The latest snapshot that this replica has refused as damaged.
 #[derive(Clone, Debug)]
 pub struct RefusedCopy {
@@ -72,6 +91,14 @@ pub struct DamageSignals {
     reports: Mutex<Vec<Report>>,
     /// Cleared when a snapshot passes its verification.
     pub refused_copy: Mutex<Option<RefusedCopy>>,
+    /// The damaged records for which the Raft log and the snapshot were searched.
+    pub searched: Mutex<Vec<LogRange>>,
+    /// What those searches have found, until it is stored.
+    pub recovered: Mutex<Vec<Recovered>>,
+    /// The logs with batches whose keys can't be read. Apply would stop at their retention.
+    pub lost_keys: Mutex<BTreeSet<Incarnation>>,
+    /// The replica's Raft log, while its repairer runs.
+    pub log: Mutex<Weak<GroupLog>>,
     /// A salvaged or simulated replica has no repairer.
     pub has_repairer: AtomicBool,
     /// The snapshot may share damaged files that the state has stopped using.

@@ -8,7 +8,7 @@ use super::*;
 
 /// A scene in which only the returned follower has record 7 intact, and no node knows that.
 async fn with_one_good_copy() -> (Scene, usize) {
-    let scene = Scene::filled(BLOB, NO_SCRUB).await;
+    let scene = Scene::without_raft_logs(BLOB).await;
     let good = (scene.cluster.leader().await + 1) % 3;
     (1..3).for_each(|step| scene.damage((good + step) % 3, 7));
     (scene, good)
@@ -35,10 +35,11 @@ async fn a_dead_node_is_removed_once_its_records_are_given_up() {
     scene.cluster.kill(good);
     let advises = async || {
         let refusal = remove(&scene, good).await.expect_err("it has the only copy");
-        refusal.message().contains("trim LOG --before 8`").then_some(()).ok_or(refusal)
+        refusal.message().contains("give-up LOG --from 7 --before 8`").then_some(()).ok_or(refusal)
     };
     until(TIMEOUT, advises).await.expect("advice");
-    sdk(&scene.cluster).trim_log(LOG, 8, None).await.expect("a trim");
+    let lost_nodes = [good as u64 + 1];
+    until(TIMEOUT, || scene.give_up(7..8, &lost_nodes)).await.expect("placeholders");
     until(TIMEOUT, || remove(&scene, good)).await.expect("a removal");
 }
 

@@ -1,4 +1,7 @@
-//! Damage in the same table file on every replica stops no node, and the advice about it works.
+//! The same damage on every replica costs only its batches, and the advice about it works.
+
+use quorate_client::Consistency;
+use quorate_proto::v1::{Retention, SetRetentionRequest};
 
 use super::*;
 
@@ -6,9 +9,11 @@ async fn filled() -> Scene {
     Scene::filled(TABLE, &format!("{NO_SCRUB}{SHORT_LOG}")).await
 }
 
-/// Trims, and checks that all nodes are whole and that a new replica gets the rest.
-async fn give_up(mut scene: Scene, before: u64) {
-    sdk(&scene.cluster).trim_log(LOG, before, None).await.expect("a trim");
+/// Follows the advice, and checks that all nodes are whole and that a new replica gets the rest.
+async fn give_up(mut scene: Scene, advised: Range<u64>) {
+    let end = until(TIMEOUT, || scene.give_up(advised.clone(), &[])).await.expect("placeholders");
+    let repeated = until(TIMEOUT, || scene.give_up(advised.clone(), &[])).await;
+    assert_eq!(repeated.expect("the same answer"), end);
     scene.append(1).await;
     for n in 0..3 {
         scene.repaired(n, "group 0").await;
@@ -19,15 +24,58 @@ async fn give_up(mut scene: Scene, before: u64) {
     scene.cluster.run(0);
     let ask = async || read(&mut scene.cluster.logs(0), all(LOG, Level::Linearizable)).await;
     let (values, _) = until(TIMEOUT, ask).await.expect("a read");
-    assert!(values.into_iter().eq((before..scene.records).map(|offset| scene.value(offset))));
+    let lost = advised.start..end;
+    let value = |offset| if lost.contains(&offset) { String::new() } else { scene.value(offset) };
+    assert!(values.into_iter().eq((0..scene.records).map(value)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_raft_log_repairs_all_states() {
+    // The Raft logs lose their first entries, so that applying them again is no way out.
+    let settings = format!("{NO_SCRUB}[log]\nsegment_mb = 16\nretain_mb = 4\ncache_mb = 1\n");
+    let mut scene = Scene::start(BLOB, &settings).await;
+    scene.settle(0..3).await;
+    scene.append(RECORDS).await;
+    scene.settle(0..3).await;
+    (0..3).for_each(|n| scene.damage(n, 7));
+    (0..2).for_each(|n| scene.damage_raft_log(n, 7));
+    scene.serves(0).await;
+    for n in 0..3 {
+        scene.repaired(n, "offset 7 ").await;
+        scene.assert_whole(n).await;
+    }
+}
+
+async fn a_follower_catches_up_without_the_lost_batch(kind: Kind) {
+    let mut scene = Scene::start(kind, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
+    let leader = scene.leave_one_behind().await;
+    for n in 0..2 {
+        scene.purged(n).await;
+        scene.damage(n, 7);
+    }
+    let applied = scene.cluster.applied(leader).await;
+    scene.cluster.run(2);
+    scene.cluster.wait_for(2, "catches up", |now| now.applied_index >= applied).await;
+    refused(read(&mut scene.cluster.logs(2), all(LOG, Level::Eventual)).await, ErrorKind::Corrupt);
+    give_up(scene, 7..8).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_catches_up_without_a_batch_that_is_lost_in_a_segment() {
+    a_follower_catches_up_without_the_lost_batch(SEGMENT).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_catches_up_without_a_batch_that_is_lost_in_a_blob_file() {
+    a_follower_catches_up_without_the_lost_batch(BLOB).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_lost_batch_does_not_take_its_block_with_it() {
     let mut scene = filled().await;
     scene.damage_all(SCRUB, |scene, n| scene.damage(n, 20)).await;
-    assert_eq!(scene.advised_trim(0).await, 21);
-    give_up(scene, 21).await;
+    assert_eq!(scene.advised_loss(0).await, 20..21);
+    give_up(scene, 20..21).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,7 +89,7 @@ async fn replicas_with_different_damage_in_the_same_block_end_up_whole() {
 }
 
 /// Overwrites record 20, and the key and the header of the next one.
-fn destroy_a_key(scene: &Scene, n: usize) {
+pub(super) fn destroy_a_key(scene: &Scene, n: usize) {
     let text = marker(20);
     for path in scene.state_files(n, "sst") {
         let mut bytes = fs::read(&path).expect("a table file");
@@ -53,7 +101,7 @@ fn destroy_a_key(scene: &Scene, n: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lost_keys_stop_neither_appends_nor_the_advised_trim() {
+async fn lost_keys_stop_neither_appends_nor_giving_them_up() {
     let mut scene = filled().await;
     scene.damage_all(SCRUB, destroy_a_key).await;
     // Each pass of the scrub flushes a file, and a few files start a compaction.
@@ -64,7 +112,7 @@ async fn lost_keys_stop_neither_appends_nor_the_advised_trim() {
     };
     until(TIMEOUT, append_until_compacted).await.expect("a compaction");
     let leader = scene.cluster.leader().await;
-    let before = scene.advised_trim(leader).await;
+    let advised = scene.advised_loss(leader).await;
     let within = quorate_proto::v1::TrimLogRequest {
         name: LOG.to_owned(),
         before_offset: 21,
@@ -74,5 +122,32 @@ async fn lost_keys_stop_neither_appends_nor_the_advised_trim() {
         scene.cluster.logs(scene.cluster.leader().await).trim_log(within).await,
         ErrorKind::Corrupt,
     );
-    give_up(scene, before).await;
+    give_up(scene, advised).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_waits_at_lost_keys_and_stops_no_other_log() {
+    let mut scene = filled().await;
+    limit(&scene, LOG, RECORDS).await;
+    scene.damage_all(SCRUB, destroy_a_key).await;
+    let advised = scene.advised_loss(scene.cluster.leader().await).await;
+    scene.append(21).await;
+    limit(&scene, "filler", 1).await;
+    let client = sdk(&scene.cluster);
+    let reaches = async |name: &str, start: u64| {
+        let (log, _) =
+            client.describe_log(name, &Consistency::linearizable()).await.expect("a log");
+        (log.start_offset >= start).then_some(()).ok_or(log.start_offset)
+    };
+    until(TIMEOUT, || reaches("filler", 1)).await.expect("the other log's retention");
+    until(TIMEOUT, || scene.give_up(advised.clone(), &[])).await.expect("placeholders");
+    scene.append(10).await;
+    until(TIMEOUT, || reaches(LOG, 31)).await.expect("its own retention");
+}
+
+async fn limit(scene: &Scene, name: &str, max_records: u64) {
+    let retention = Some(Retention { max_records: Some(max_records), ..Default::default() });
+    let request = SetRetentionRequest { name: name.to_owned(), retention, ..Default::default() };
+    let leader = scene.cluster.leader().await;
+    scene.cluster.logs(leader).set_retention(request).await.expect("retention");
 }

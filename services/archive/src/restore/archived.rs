@@ -202,7 +202,11 @@ impl Archived {
         if let Some(until_ms) = self.exact_ms {
             for missing in next.header().lacking() {
                 let group = missing.group;
-                notes.push(format!("--exact adds nothing to group {group}, which was unavailable"));
+                let what = match &missing.unreadable_logs[..] {
+                    [] => format!("group {group}, which was unavailable"),
+                    logs => format!("the damaged {}", groups::name_logs(logs)),
+                };
+                notes.push(format!("--exact adds nothing to {what}"));
             }
             let mut extended = logs.clone();
             if let Some(name) = self.add_batches(&next, until_ms, args, &mut extended).await? {

@@ -46,6 +46,8 @@ pub struct Archiver {
     pub exposure: Cell<Exposure>,
     /// The groups that the last round lacked.
     pub missing_groups: RefCell<Vec<u32>>,
+    /// The logs of other groups that it lacked, because of batches without an intact copy.
+    pub unreadable_logs: RefCell<Vec<String>>,
     pub holds: RefCell<Holds>,
     pub principals: RefCell<Option<GetAccessResponse>>,
     /// The last chain that was reported as kept despite an ambiguous `--keep`, or 0.

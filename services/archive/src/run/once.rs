@@ -11,7 +11,7 @@ use super::{
     holds::{Placer, Watcher},
     problem::{Problem, warn},
     report::Reporter,
-    rounds::{Rounds, counted, incomplete},
+    rounds::{Rounds, counted, damaged, incomplete},
     scrub::{self, Scrub},
     upkeep,
 };
@@ -48,6 +48,10 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
     let missing = archiver.missing_groups.take();
     if !missing.is_empty() {
         return Err(incomplete(&missing));
+    }
+    let unreadable = archiver.unreadable_logs.take();
+    if !unreadable.is_empty() {
+        return Err(damaged(&unreadable));
     }
     if chains::has_open_damage(&archiver.chains()) {
         warn(archiver.output, "the new copy is damaged; check the store");

@@ -1,7 +1,7 @@
 //! Rounds: a cut of every available group, stored in a chain.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -28,7 +28,10 @@ use super::{
     topics,
     unreadable::Unreadable,
 };
-use crate::gaps::{self, Gap};
+use crate::{
+    gaps::{self, Gap},
+    groups::name_logs,
+};
 
 /// How often a long round says how far it is, for logs, which have no progress bar.
 const NOTE_EVERY: Duration = Duration::from_secs(30);
@@ -45,8 +48,10 @@ pub struct Round {
     logs: usize,
     new_gaps: usize,
     complete_until_ms: u64,
-    /// The groups whose logs this round has left as they were.
+    /// The groups of which this round has left some or all logs as they were.
     missing_groups: Vec<u32>,
+    /// The logs that it has left because of batches without an intact copy.
+    unreadable_logs: Vec<String>,
 }
 
 /// Writes the chains that are due for rounds. Returns only after a fatal problem.
@@ -185,7 +190,7 @@ impl<'a> Rounds<'a> {
         exports.include_returned(&archiver.archive)?;
         exports.leave_out(left_out);
         let missing = exports.missing();
-        let missing_groups = missing.selected_by(&archiver.args.logs);
+        let mut missing_groups = missing.selected_by(&archiver.args.logs);
 
         let is_full_copy = writer.point().header().round == 0;
         let has_predecessor = archiver.written().len() > 1;
@@ -206,7 +211,16 @@ impl<'a> Rounds<'a> {
         let mut draft = writer.begin(requested.1);
         draft.skip(missing.layout, &missing.groups).await?;
         self.principals.add_to(&mut draft, &missing, is_full_copy).await?;
-        fill(archiver, self.chain, &mut draft, &mut exports, &progress).await?;
+        let unreadable = fill(archiver, self.chain, &mut draft, &mut exports, &progress).await?;
+        let unreadable_logs: Vec<String> = unreadable.values().flatten().cloned().collect();
+        // The predecessor may have the lost batches, and continues only until this chain has a round.
+        if is_full_copy && has_predecessor && !unreadable.is_empty() {
+            warn(archiver.output, &damaged(&unreadable_logs).what);
+            return Err(Problem::Missing(unreadable.into_keys().collect()));
+        }
+        for (group, logs) in &unreadable {
+            draft.leave_out(missing.layout, *group, logs.clone()).await?;
+        }
         // Rounded up: the round has nothing from after this time.
         let committed = match draft.commit(archiver.clock.now().latest_ms).await? {
             Outcome::Committed(mut committed) => {
@@ -240,12 +254,15 @@ impl<'a> Rounds<'a> {
         }
         let point = writer.point();
         archiver.reached(self.chain, point);
-        let is_complete = missing_groups.is_empty();
+        let is_complete = missing_groups.is_empty() && unreadable.is_empty();
         if is_complete {
             archiver.partial_topics.replace(topics::partial(&archiver.args.logs, point));
             archiver.exposure.set(archiver.exposure.get().after_round(requested.0));
         }
         note_missing(archiver, &missing_groups, is_first);
+        note_unreadable(archiver, &unreadable_logs);
+        missing_groups.extend(unreadable.into_keys());
+        missing_groups.sort_unstable();
         let changed = committed.iter().flat_map(|committed| &committed.changed_logs);
         let changed = changed.filter_map(|name| point.log(name)).map(|log| &log.info);
         move_holds(archiver, self.chain, changed);
@@ -260,6 +277,7 @@ impl<'a> Rounds<'a> {
             new_gaps: committed.as_ref().map_or(0, |committed| committed.gaps.len()),
             complete_until_ms: if is_complete { requested.1 } else { point.header().requested_ms },
             missing_groups,
+            unreadable_logs,
         };
         metrics::count_round(&archiver.service, committed.as_ref(), began.elapsed());
         announce(archiver, &round, committed.as_ref(), is_first)?;
@@ -277,6 +295,7 @@ async fn open_exports(
         patterns: archiver.args.logs.clone(),
         excluded: archiver.args.exclude.clone(),
         follows_forks: resumed_bytes == 0,
+        skips_unreadable: true,
         ..Open::default()
     };
     let known = |group, layout| writer.known(group, layout);
@@ -314,14 +333,36 @@ pub fn incomplete(missing: &[u32]) -> Failure {
         .advise("quorate status shows whether the group lacks a majority or has damaged data")
 }
 
-/// Adds a cut of every available group to the draft.
+/// Reports when logs become unreadable, and when they continue.
+fn note_unreadable(archiver: &Archiver, logs: &[String]) {
+    let mut earlier = archiver.unreadable_logs.replace(logs.to_vec());
+    if !logs.is_empty() && earlier != logs && !archiver.args.once {
+        warn(archiver.output, &damaged(logs).what);
+    }
+    earlier.retain(|log| !logs.contains(log));
+    if !earlier.is_empty() && archiver.missing_groups.borrow().is_empty() {
+        archiver.output.note(&format!("Damage no longer holds up {}.", name_logs(&earlier)));
+    }
+}
+
+/// The failure of a round that lacks these logs.
+pub fn damaged(logs: &[String]) -> Failure {
+    Failure::refused(format!(
+        "can't archive {}, because records there have no intact copy; the other logs are archived",
+        name_logs(logs)
+    ))
+    .advise("quorate status shows how to repair those records, or give them up")
+}
+
+/// Adds a cut of every available group to the draft. Returns the incomplete logs, by group.
 async fn fill(
     archiver: &Archiver,
     chain: u64,
     draft: &mut Draft<'_>,
     exports: &mut Exports,
     progress: &Progress,
-) -> Result<(), Problem> {
+) -> Result<BTreeMap<u32, Vec<String>>, Problem> {
+    let mut unreadable = BTreeMap::new();
     let began = Instant::now();
     let mut noted = began;
     let mut records = 0;
@@ -336,6 +377,10 @@ async fn fill(
         }
         let batches = response.changes.iter().flat_map(|change| &change.batches);
         records += batches.map(|batch| u64::from(batch.count)).sum::<u64>();
+        if !response.unreadable.is_empty() {
+            unreadable
+                .insert(group, response.unreadable.iter().map(|log| log.name.clone()).collect());
+        }
         draft.add(group, response).await?;
         progress.at(draft.raw_bytes(), records);
         // Only a long round counts before it is committed, so a commit that keeps failing doesn't.
@@ -348,7 +393,7 @@ async fn fill(
             progress.note(archiver.output, &format!("Chain {chain}: copied {bytes} so far."));
         }
     }
-    Ok(())
+    Ok(unreadable)
 }
 
 /// Lets retention trim these logs up to their ends. Only the newest chain does: while it makes its

@@ -134,6 +134,7 @@ pub async fn start(
         holds: RefCell::new(Holds::after(
             past.point.iter().flat_map(Point::logs).map(|l| &l.info).chain(&present.logs),
         )),
+        unreadable_logs: RefCell::default(),
         missing_groups: RefCell::new(present.missing.selected_by(&args.logs)),
         principals: RefCell::default(),
         holds_changed: Notify::new(),

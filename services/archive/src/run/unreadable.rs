@@ -1,6 +1,6 @@
 //! The groups that rounds leave out for a while, because their cuts meet damage without a repair.
 //!
-//! A cut is one consistent state of a group, so it can't leave out a single log.
+//! That is damage outside batches. A lost batch stops only its log, except on nodes before 0.10.0.
 
 use std::{
     collections::BTreeMap,

@@ -118,8 +118,9 @@ fn is_in_future(archiver: &Archiver) -> bool {
 pub async fn begin_if_due(archiver: &Archiver) -> Result<Option<u64>, Problem> {
     let chains = archiver.chains();
     // A sound chain is replaced only by one that can have all its logs.
-    let must_wait =
-        chains.last().is_some_and(chains::is_sound) && !archiver.missing_groups.borrow().is_empty();
+    let has_all =
+        archiver.missing_groups.borrow().is_empty() && archiver.unreadable_logs.borrow().is_empty();
+    let must_wait = chains.last().is_some_and(chains::is_sound) && !has_all;
     let is_closed =
         chains.last().is_some_and(|newest| archiver.archive.manifest().is_closed(newest.number));
     let is_in_future = is_in_future(archiver);

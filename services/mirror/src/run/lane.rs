@@ -6,7 +6,7 @@ use quorate_client::{
     Backoff, ErrorKind, LogInfo,
     copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open},
 };
-use quorate_proto::v1::Packing;
+use quorate_proto::{copy::v1::UnreadableLog, v1::Packing};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
@@ -21,6 +21,9 @@ use crate::{
 /// Cuts are requested before earlier ones have arrived. Otherwise the age would include the round trip twice.
 const CUTS_IN_FLIGHT: usize = 4;
 
+/// How often a lane repeats that the source has lost records.
+const REPORT_DAMAGE_EVERY: Duration = Duration::from_secs(5);
+
 struct Lane<'a> {
     run: &'a Run<'a>,
     group: u32,
@@ -29,6 +32,8 @@ struct Lane<'a> {
     backoff: Backoff,
     omitted: Omissions,
     restriction: Option<Restriction>,
+    /// Set while the source leaves out logs with lost records.
+    damage_reported: Option<Instant>,
     growth: Option<Growth>,
     /// Only with a planted fault.
     late_cursors: Vec<Request>,
@@ -53,6 +58,7 @@ impl Run<'_> {
             backoff: BACKOFF,
             omitted,
             restriction: None,
+            damage_reported: None,
             growth,
             late_cursors,
         };
@@ -175,6 +181,7 @@ impl Lane<'_> {
             follows_forks,
             history,
             packings,
+            skips_unreadable: true,
             ..Open::default()
         };
         let export = source.client.export(open, known).await;
@@ -244,9 +251,15 @@ impl Lane<'_> {
         let batches = batches.chain(refills.flat_map(|refill| &refill.earlier));
         let records: u64 = batches.clone().map(|batch| u64::from(batch.count)).sum();
         let bytes: u64 = batches.map(|batch| prost::Message::encoded_len(batch) as u64).sum();
-        let is_whole = self.restriction.is_none();
+        if response.end.is_some() {
+            self.note_unreadable(&response.unreadable)?;
+        }
+        let is_whole = self.restriction.is_none() && self.damage_reported.is_none();
         let sent = Observation::Copied { group: self.group, records, bytes, is_whole };
         let mut requests = self.packer.add(response.changes);
+        for log in &response.unreadable {
+            requests.extend(self.packer.interrupt(&log.name));
+        }
         let missing = &self.run.target.missing_groups;
         let Some(end) = response.end else {
             self.omitted.filter(missing, &mut [&mut requests]);
@@ -291,6 +304,23 @@ impl Lane<'_> {
             progress.lanes[self.group as usize] =
                 LaneProgress { copied, behind_records, problem: None };
         });
+        Ok(())
+    }
+
+    /// A cut without some logs counts as unfinished, like one under a [`Restriction`]. Fails at the
+    /// first whole cut after that, because only a new run sends the cursors that were left out.
+    fn note_unreadable(&mut self, logs: &[UnreadableLog]) -> Result<()> {
+        let Some(UnreadableLog { name, offset }) = logs.first() else {
+            return self.damage_reported.map_or(Ok(()), |_| Err(Error::DamageEnded));
+        };
+        self.omitted = Omissions { logs: true, cursors: true };
+        if self.damage_reported.is_none_or(|at| at.elapsed() >= REPORT_DAMAGE_EVERY) {
+            self.damage_reported = Some(Instant::now());
+            self.report(&Error::State(format!(
+                "the source has no intact copy of offset {offset} of log {name:?}, so only the \
+                 records of undamaged logs are copied. `quorate status` at the source says what to do"
+            )));
+        }
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! What a lane holds back while groups of the target are missing, or patterns are refused. No I/O.
+//! What a lane holds back while groups of the target are missing, or logs are refused or damaged. No I/O.
 //!
 //! A cursor may stand for records in a missing group. So once a lane has left out a log, its cursors
 //! stay behind too, and its logs are `partial`, as during a long cut. The next run sends every state

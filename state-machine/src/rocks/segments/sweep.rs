@@ -147,7 +147,11 @@ impl Store {
         let failed = error::view(&self.dir);
         for row in spans::rows_in(&view, name).map_err(&failed)? {
             let part = read_part(&view, &row).map_err(&failed)?;
-            let is_live = || Live(&self.db).get(&row.key).map(|row| row.is_some()).map_err(&failed);
+            let pointing = row.pointer.row(&row.header);
+            let is_live = || {
+                let stored = Live(&self.db).get(&row.key).map_err(&failed)?;
+                Ok::<_, StoreError>(stored.is_some_and(|stored| stored == pointing))
+            };
             // Apply must wait neither for a write that stalls nor for a read. This one fills the block cache.
             if is_live()? && self.may_stall() {
                 return Ok(false);
@@ -155,7 +159,7 @@ impl Store {
             #[cfg(test)]
             reached(Point::Read);
             let _writer = self.writer.lock();
-            // A batch that was trimmed meanwhile must not come back.
+            // A batch that was trimmed or given up meanwhile must not come back.
             if is_live()? {
                 #[cfg(test)]
                 reached(Point::Write);

@@ -54,6 +54,16 @@ impl Table {
         state.is_some_and(|state| state.backlog.start < start)
     }
 
+    /// Whether any of these records may have changed a row.
+    #[must_use]
+    pub fn may_have_rows_in(&self, offsets: &Range<Offset>) -> bool {
+        let state = self.compaction.as_ref().filter(|state| state.lacks_rows());
+        let is_in_backlog = state.is_some_and(|state| {
+            state.backlog.start <= offsets.start && offsets.end <= state.backlog.end
+        });
+        self.limits.cleanup.is_none() || !is_in_backlog
+    }
+
     /// Adds the records before `next` to the backlog of a table that doesn't compact.
     pub(crate) fn extend_backlog(&mut self, next: Offset) {
         self.state_mut().backlog.end = next;

@@ -1,0 +1,84 @@
+//! A batch without an intact copy holds up the backup and the mirror of its own log only.
+
+use super::*;
+
+const GIVE_UP: [&str; 10] =
+    ["log", "give-up", "clicks", "--from", "3", "--before", "4", "--yes", "--timeout", "60s"];
+
+/// Appends a batch to `clicks`, and damages it in the state and in the Raft log.
+fn lose_a_batch(cluster: &mut Cluster) {
+    const MARK: &str = "ROTTEN-RECORD";
+    let record = format!("{MARK}{}", quorate_local::noise(1, 3000));
+    let output =
+        cluster.quorate_with(&["append", "clicks", "--format", "whole"], record.as_bytes());
+    assert!(output.status.success(), "{output:?}");
+    append(cluster, "clicks", 2);
+    cluster.stop_node(1);
+    for (path, mut bytes) in files(&cluster.data_of(1)) {
+        if let Some(at) = bytes.windows(MARK.len()).position(|found| found == MARK.as_bytes()) {
+            bytes[at] = b'?';
+            fs::write(path, bytes).expect("writable");
+        }
+    }
+    cluster.start_node(1);
+    append(cluster, "orders", 2);
+}
+
+#[track_caller]
+fn assert_has_one_placeholder(cluster: &Cluster, log: &str) {
+    let records = cluster.ok(&["read", log, "--format", "json"]);
+    let are_lost: Vec<bool> = records.lines().map(|line| line.contains("quorate-lost")).collect();
+    assert_eq!(are_lost, [false, false, false, true, false, false], "{records}");
+}
+
+#[test]
+fn the_backup_of_other_logs_continues_and_the_hold_stays() {
+    let mut cluster = Cluster::of(1);
+    let folder = folder(&cluster);
+    cluster.ok(&["log", "create", "clicks", "--max-age", "7d"]);
+    append(&cluster, "clicks", 2);
+    once(&cluster, &[]);
+    append(&cluster, "clicks", 1);
+    lose_a_batch(&mut cluster);
+    let restore = |prefix| {
+        cluster.ok(&["restore", "--archive", &folder, "--logs", "*", "--prefix", prefix, "--yes"])
+    };
+
+    let failure = cluster.fails(&["archive", "run", "--once", "--to", &folder], 1);
+    assert!(failure.contains("can't archive log \"clicks\""), "{failure}");
+    assert_eq!(cluster.json(&["cursor", "list", "clicks"])["cursors"][0]["offset"], 2);
+    assert!(offline(&cluster, "status").1["attention"].to_string().contains("clicks"));
+    restore("early/");
+    assert_eq!(["early/clicks", "early/orders"].map(|log| cluster.next_offset(log)), [2, 2]);
+
+    let mut archiver = Service::start(&cluster, &[]);
+    archiver.wait(&cluster, "a round", |round| round["unreadable_logs"] == json!(["clicks"]));
+    cluster.ok(&GIVE_UP);
+    archiver.wait(&cluster, "a whole round", |round| round["missing_groups"] == json!([]));
+    archiver.stop();
+    assert_eq!(offline(&cluster, "verify").0, 0);
+    restore("late/");
+    assert_has_one_placeholder(&cluster, "late/clicks");
+}
+
+#[test]
+fn the_mirror_of_other_logs_continues_and_proves_no_age() {
+    let (mirror, mut source) = Site::pair();
+    append(&source, "clicks", 3);
+    lose_a_batch(&mut source.cluster);
+    mirror.ok(&["mirror", "create", "dr", "--from", &source.profile, "--logs", "*"]);
+    let _runner = mirror.run("dr", &source, &[]);
+    let copied = |log| {
+        text(&mirror.quorate(&["read", log, "--consistency", "eventual"]).stdout).lines().count()
+    };
+    let link = || mirror.json(&["mirror", "status", "dr"])["links"][0].take();
+    mirror.wait("the problem", |_| link().to_string().contains("no intact copy of offset 3"));
+    append(&source, "orders", 1);
+    mirror.wait("the other records", |_| copied("orders") == 3);
+    assert_eq!(copied("clicks"), 3);
+    assert!(link()["age_ms"].is_null(), "{}", link());
+
+    source.ok(&GIVE_UP);
+    mirror.wait("a proven age", |_| link()["age_ms"].is_u64());
+    assert_has_one_placeholder(&mirror, "clicks");
+}

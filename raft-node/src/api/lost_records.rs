@@ -1,0 +1,90 @@
+//! Gives up a batch that has no intact copy.
+
+use quorate_proto::{
+    admin::v1::{GiveUpRecordsRequest, GiveUpRecordsResponse},
+    v1::{Effect, ErrorKind},
+};
+use quorate_state_machine::{
+    command::GiveUpRecords, level::FormatLevel, lost::Placeholders, types::Offset,
+};
+
+use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError, levels, read};
+use crate::{raft::group::Role, repair::loss::NotLost, runtime};
+
+impl Admin {
+    pub(super) async fn give_up(
+        &self,
+        caller: Caller,
+        request: GiveUpRecordsRequest,
+        deadline: Deadline,
+    ) -> Result<GiveUpRecordsResponse, ApiError> {
+        let context = &self.context;
+        let (name, group) = context.locate(&request.log)?;
+        let group = self.group(group.0)?;
+        if group.role() != Role::Leader {
+            return Err(ApiError::not_leader(group.leader(), Effect::None));
+        }
+        levels::needs(context, group.id, FormatLevel::SERVICE, "giving records up").await?;
+        let view = read::view(context, group.id, None, deadline).await?.state;
+        let log = view.log(&name)?.ok_or_else(|| ApiError::log_not_found(&request.log))?;
+        if let Some(asked) = request.incarnation.filter(|asked| *asked != log.shown().0) {
+            return Err(ApiError::log_recreated(&request.log, asked, log.shown().0));
+        }
+        let first_offset = Offset(request.from_offset);
+        let refusal = |kind, why: String| {
+            ApiError::of(
+                kind,
+                format!("offset {first_offset} of log {name:?} was not given up: {why}"),
+            )
+        };
+        if !(log.start_offset..log.next_offset).contains(&first_offset) {
+            let why = format!(
+                "the log begins at {}, and ends before {}",
+                log.start_offset, log.next_offset
+            );
+            return Err(refusal(ErrorKind::Invalid, why));
+        }
+        if let Some(done) =
+            runtime::in_place(|| view.placeholders_at(log.incarnation, first_offset))?
+        {
+            return Ok(GiveUpRecordsResponse { next_offset: done.offsets().end.0 });
+        }
+        let confirm = async {
+            let lost_nodes = &request.lost_nodes;
+            let loss = context.repair.confirm_loss(
+                group.id,
+                &view,
+                log.incarnation,
+                first_offset,
+                lost_nodes,
+            );
+            loss.await.map_err(|why| refusal(kind_of(&why), why.to_string()))
+        };
+        let key = deadline.run(confirm, Effect::None).await?;
+        drop(view);
+        let placeholders = Placeholders { shown: log.shown(), first_offset, key };
+        let next_offset = placeholders.offsets().end.0;
+        if next_offset > request.to_offset {
+            let why = format!("a batch is lost as a whole, and this one ends before {next_offset}");
+            return Err(refusal(ErrorKind::Invalid, why));
+        }
+        context
+            .execute(group.id, caller.asks(GiveUpRecords { name, placeholders }), deadline)
+            .await?;
+        tracing::warn!(
+            log = request.log,
+            first_offset = first_offset.0,
+            next_offset,
+            "lost records were given up"
+        );
+        Ok(GiveUpRecordsResponse { next_offset })
+    }
+}
+
+fn kind_of(why: &NotLost) -> ErrorKind {
+    match why {
+        NotLost::Intact(_) => ErrorKind::Conflict,
+        NotLost::Uncertain { .. } | NotLost::Silent(_) => ErrorKind::Unavailable,
+        NotLost::NoBatch => ErrorKind::Invalid,
+    }
+}

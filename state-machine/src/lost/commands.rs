@@ -1,0 +1,83 @@
+//! The command that gives lost records up.
+
+use super::Placeholders;
+use crate::{
+    access::{Action, Permission},
+    apply::{Applied, Context, Done, Session, or_refuse},
+    codec::{Input, Malformed, Output, put_text},
+    command::{Kinds, Replicated, answer},
+    keys,
+    level::FormatLevel,
+    logs,
+    outcome::Refused,
+    types::{Incarnation, LogName},
+    values::LogMeta,
+    view::View,
+};
+
+const GIVE_UP: u8 = 69;
+
+/// Replaces whole batches by one batch of placeholders.
+///
+/// Damage differs between replicas, so apply reads nothing of those batches. The leader has asked
+/// every replica where they begin and end, and whether it has a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GiveUpRecords {
+    pub name: LogName,
+    pub placeholders: Placeholders,
+}
+
+answer!(GiveUpRecords => GivenUp(incarnation: Incarnation));
+
+impl GiveUpRecords {
+    fn obstacle(&self, log: &LogMeta) -> Option<&'static str> {
+        let offsets = self.placeholders.offsets();
+        let key = &self.placeholders.key;
+        let is_stored = key.incarnation == log.incarnation
+            && log.start_offset <= offsets.start
+            && offsets.end <= log.next_offset
+            && key.bytes_before <= log.total_bytes
+            && key.saved_before <= log.savings.total_bytes;
+        if !is_stored {
+            return Some("the log doesn't have all of them. It may just have been trimmed");
+        }
+        log.table.as_ref().is_some_and(|table| table.may_have_rows_in(&offsets)).then_some(
+            "it is a table, and its copies would get wrong rows from placeholders. Trim it past \
+             those records instead, which keeps its rows unless its cleanup.policy includes delete",
+        )
+    }
+}
+
+impl Replicated for GiveUpRecords {
+    const KINDS: Kinds = &[(GIVE_UP, FormatLevel::SERVICE)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(GIVE_UP);
+        put_text(out, self.name.as_str());
+        self.placeholders.encode(out);
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { name: input.log_name()?, placeholders: Placeholders::read(input)? })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::all([(Action::Operate, None), (Action::Trim, Some(self.name.as_str()))])
+            .on_audit_log_since(FormatLevel::SERVICE)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let placeholders = self.placeholders;
+        let log = or_refuse!(logs::find(session, self.name.as_str(), Some(placeholders.shown))?);
+        if let Some(why) = self.obstacle(&log) {
+            let refused = Refused::NotGivenUp { log: self.name.clone(), why };
+            return Ok(Done::refused(Some(&log), refused));
+        }
+        let mut listed = super::decode(session.row(&keys::placeholders())?.as_deref())?;
+        listed.retain(|other| *other != placeholders);
+        listed.push(placeholders);
+        session.set_row(keys::placeholders(), Some(super::encode(&listed)));
+        session.put_placeholders(placeholders);
+        Ok(Done::accepted(Some(&log), log.incarnation))
+    }
+}

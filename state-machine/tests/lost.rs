@@ -1,0 +1,121 @@
+//! Giving lost records up. Every history is also applied in other batches, with the same result.
+
+use quorate_state_machine::{
+    command::*,
+    entry::EntryView,
+    keys::BatchKey,
+    level::FormatLevel,
+    lost::Placeholders,
+    memory::Memory,
+    outcome::{Accepted, Refused},
+    read::{Fingerprint, Holding, Loss},
+    types::*,
+    view::{View, Write, Writes},
+};
+
+use crate::{
+    copies::{Group, append, name},
+    mirrors::create_log,
+};
+
+/// A log with four batches of two records.
+fn filled(level: FormatLevel) -> Group {
+    let mut group = Group::at(level);
+    group.ok(create_log());
+    for sequence in 0..4 {
+        group.ok(append(None, Some(sequence)));
+    }
+    group
+}
+
+fn key(group: &Group, offset: u64) -> BatchKey {
+    group.state.reader().unwrap().key_at(group.log().incarnation, Offset(offset)).unwrap().unwrap()
+}
+
+fn give_up(first: u64, key: BatchKey) -> GiveUpRecords {
+    let placeholders = Placeholders { shown: key.incarnation, first_offset: Offset(first), key };
+    GiveUpRecords { name: name(), placeholders }
+}
+
+fn trim(before: u64) -> TrimLog {
+    TrimLog { name: name(), before: Offset(before), incarnation: None }
+}
+
+/// Another replica, in which the batch with this key has a wrong bit.
+fn damaged(group: &Group, key: BatchKey) -> Memory {
+    let mut row = group.state.get(&key.key()).unwrap().unwrap().to_vec();
+    *row.last_mut().unwrap() ^= 1;
+    let mut state = group.state.clone();
+    state.write(Writes(vec![Write::Put(key.key(), row.into())]));
+    state
+}
+
+#[test]
+fn only_the_lost_batch_changes_and_replicas_agree_whatever_their_damage() {
+    let mut group = filled(FormatLevel::SERVICE);
+    let before = group.log();
+    let key = key(&group, 2);
+    let mut other = damaged(&group, key);
+    group.ok(give_up(2, key));
+    other.apply(&group.items[group.items.len() - 1..]).unwrap();
+    assert!(other.rows().eq(group.state.rows()));
+    assert_eq!(group.log(), before);
+
+    let batches = other.reader().unwrap().batches(key.incarnation, Offset(0), Offset(8), 1000);
+    let given_up: Vec<_> = batches.unwrap().iter().map(|batch| batch.is_given_up()).collect();
+    assert_eq!(given_up, [false, true, false, false]);
+    let Accepted::Appended(retry) = group.ok(append(None, Some(1))) else { panic!("an append") };
+    assert!(retry[0].deduplicated && retry[0].first_offset == Offset(2));
+}
+
+#[test]
+fn a_state_says_exactly_what_it_lacks() {
+    let group = filled(FormatLevel::SERVICE);
+    let key = key(&group, 2);
+    let other = damaged(&group, key);
+    let lost = |begins_batch| Holding::Lost(Loss { key, has_key: true, begins_batch });
+    for (offset, expected) in [
+        (1, Holding::Intact),
+        (2, lost(true)),
+        (3, lost(false)),
+        (4, Holding::Intact),
+        (8, Holding::Absent),
+    ] {
+        assert_eq!(other.reader().unwrap().holding(key.incarnation, Offset(offset)), Ok(expected));
+    }
+}
+
+#[test]
+fn a_damaged_batch_is_recognised_in_its_entry() {
+    let group = filled(FormatLevel::SERVICE);
+    let key = key(&group, 2);
+    let wanted = damaged(&group, key).reader().unwrap().fingerprint(&key).unwrap();
+    let mut found = Vec::new();
+    for payload in group.items.iter().flat_map(|item| &item.payload) {
+        EntryView::parse(payload).unwrap().visit_batches(&mut |_, row| {
+            found.extend((Fingerprint::of(row) == wanted).then(|| row.clone()));
+        });
+    }
+    assert_eq!(found, [group.state.get(&key.key()).unwrap().unwrap()]);
+}
+
+#[test]
+fn trims_pass_through_placeholders_for_several_batches() {
+    let mut group = filled(FormatLevel::SERVICE);
+    let merged = BatchKey { last_offset: Offset(5), ..key(&group, 6) };
+    for _repeated in 0..2 {
+        group.ok(give_up(2, merged));
+    }
+    group.ok(trim(3));
+    assert_eq!(key(&group, 3), merged);
+    assert!(matches!(group.run(give_up(2, merged)), Err(Refused::NotGivenUp { .. })));
+    group.ok(trim(6));
+    assert_eq!(key(&group, 0).last_offset, Offset(7));
+}
+
+#[test]
+fn a_lower_level_refuses_it() {
+    let mut group = filled(FormatLevel::SAFEGUARDS);
+    let command = give_up(2, key(&group, 2));
+    assert!(matches!(group.run(command), Err(Refused::Undecodable(_))));
+}
