@@ -55,6 +55,11 @@ macro_rules! call {
     };
 }
 
+fn drain_request(time: Duration, force: bool) -> wire::DrainRequest {
+    let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    wire::DrainRequest { for_ms, end: time.is_zero(), force }
+}
+
 impl Admin {
     /// What each call needs.
     pub(crate) fn parts(&self) -> (&dyn Transport, &Endpoint, Duration) {
@@ -76,11 +81,12 @@ impl Admin {
         call!(self.status(wire::StatusRequest {}))
     }
 
-    /// Hands the leadership of `group` to the voter `to`, or to the other voter that has most of
-    /// the Raft log (`None`). Returns the new leader, if its address is known.
+    /// Hands the leadership of `group` to the voter `to`, or to one that the leader chooses (`None`).
+    /// With `to`, any node passes the request on. Returns the new leader, if its address is known.
     ///
     /// # Errors
-    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead the group
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if the request did not get to the leader
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable) if the voter is down, lags, or reaches no majority
     /// - [`Deadline`](crate::ErrorKind::Deadline) if it takes too long; the new leader may still
     ///   take over
     pub async fn transfer_leader(&self, group: u32, to: Option<u64>) -> Result<Option<Leader>> {
@@ -96,9 +102,18 @@ impl Admin {
     /// - [`Conflict`](crate::ErrorKind::Conflict) while another voter does not answer, unless `force` is set
     /// - [`Deadline`](crate::ErrorKind::Deadline) if appends are still in flight; the node stays drained
     pub async fn drain(&self, time: Duration, force: bool) -> Result<()> {
-        let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let request = wire::DrainRequest { for_ms, end: time.is_zero(), force };
-        call!(self.drain(request))?;
+        call!(self.drain(drain_request(time, force)))?;
+        Ok(())
+    }
+
+    /// Drains the member `node` through this node. That works even if clients can't reach the member.
+    ///
+    /// # Errors
+    /// - those of [`Self::drain`]
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if either node runs a release before 0.10.0
+    pub async fn drain_member(&self, node: u64, time: Duration, force: bool) -> Result<()> {
+        let drain = Some(drain_request(time, force));
+        call!(self.drain_member(wire::DrainMemberRequest { node_id: node, drain }))?;
         Ok(())
     }
 

@@ -10,6 +10,22 @@ pub const NODE_DOWN: &str = "node_down";
 /// Name of the alarm that the clock of a node or of a group is wrong.
 pub const CLOCK_WRONG: &str = "clock_wrong";
 
+/// The others may not have noticed yet that a node with less uptime is back.
+const NOTICED_WITHIN_MS: u64 = 5_000;
+
+/// The nodes that don't answer the node `by`, although they are among `statuses`. So the network
+/// between the two is at fault.
+#[must_use]
+pub fn unreached<'a>(
+    by: &StatusResponse,
+    statuses: impl Iterator<Item = &'a StatusResponse>,
+) -> Vec<u64> {
+    let is_silent =
+        |id: &u64| by.alarms.iter().any(|alarm| alarm.name == NODE_DOWN && alarm.node_id == *id);
+    let running = statuses.filter(|status| status.uptime_ms >= NOTICED_WITHIN_MS);
+    running.map(|status| status.node_id).filter(is_silent).collect()
+}
+
 /// Whether a node has concluded this alarm from the silence of other nodes.
 fn is_inferred(alarm: &Alarm, by: &StatusResponse) -> bool {
     let is_elsewhere = |group| by.groups.iter().all(|own| own.group != group);

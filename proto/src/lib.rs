@@ -19,6 +19,7 @@ pub mod requests;
 pub mod route;
 pub mod services;
 pub mod sites;
+pub mod stopping;
 mod tables;
 pub mod time;
 pub mod topics;

@@ -16,6 +16,7 @@
 //! | `replicas` | which groups run on this node |
 //! | `read`, `write` | how fresh an answer is, and what proves it; how a command gets into the log |
 //! | `alarms` | alarms, the last 15 minutes, changes of leader |
+//! | `hand_over` | moves the leadership of a group to a voter that can win |
 //! | `join`, `peer` | how a node becomes part of a cluster; calls between nodes |
 //! | `raft` | consensus, with openraft: log entries, state, snapshots, members |
 //! | `membership` | the identity of a data directory; the rules for the first and later members |
@@ -40,6 +41,7 @@ pub mod crash;
 pub mod disk;
 mod durable;
 pub mod fitness;
+pub mod hand_over;
 pub mod join;
 #[cfg(test)]
 mod layers;

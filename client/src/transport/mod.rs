@@ -447,6 +447,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "drain"))
     }
 
+    /// `AdminService.DrainMember`.
+    async fn drain_member(
+        &self,
+        to: &Endpoint,
+        request: admin::DrainMemberRequest,
+        timeout: Duration,
+    ) -> Result<admin::DrainResponse> {
+        Err(unsupported(to, "drain_member"))
+    }
+
     /// `AdminService.PreferLeaders`.
     async fn prefer_leaders(
         &self,
@@ -693,6 +703,7 @@ macro_rules! unary_rpcs {
             status(admin_service, admin::StatusRequest) -> admin::StatusResponse, write: false;
             transfer_leader(admin_service, admin::TransferLeaderRequest) -> admin::TransferLeaderResponse, write: true;
             drain(admin_service, admin::DrainRequest) -> admin::DrainResponse, write: true;
+            drain_member(admin_service, admin::DrainMemberRequest) -> admin::DrainResponse, write: true;
             prefer_leaders(admin_service, admin::PreferLeadersRequest) -> admin::MembersResponse, write: true;
             plan_splits(admin_service, admin::PlanSplitsRequest) -> admin::PlanSplitsResponse, write: false;
             split_group(admin_service, admin::SplitGroupRequest) -> admin::SplitGroupResponse, write: true;

@@ -1,11 +1,16 @@
 //! Asks all nodes for their status at the same time.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use quorate_client::{
     Admin, Client, Endpoint, Error, ErrorKind, StatusResponse, placement::PlacementMap,
 };
 use quorate_kit::exit::Failure;
 use quorate_proto::{groups::joined, v1 as wire};
+
+/// A running node answers at once; the others must not delay a command for long.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node's answer.
 pub struct NodeAnswer {
@@ -93,6 +98,11 @@ pub async fn ask_all(client: &Client) -> Vec<NodeAnswer> {
         _ => false,
     });
     answers
+}
+
+/// Like [`ask_all`], for commands that can do without some of the nodes.
+pub async fn ask_all_briefly(client: &Client) -> Vec<NodeAnswer> {
+    ask_all(&client.clone().with_timeout(client.timeout().min(BRIEF_TIMEOUT))).await
 }
 
 async fn ask(client: &Client, endpoints: &[Endpoint]) -> Vec<NodeAnswer> {

@@ -272,14 +272,6 @@ impl Monitor {
         }
     }
 
-    /// Whether this replica knows no leader, or has not heard it for longer than an election takes to begin.
-    #[must_use]
-    pub fn is_leaderless(&self, group: &Group) -> bool {
-        let watched =
-            (self.sources.groups)().into_iter().find(|watched| watched.group.id == group.id);
-        watched.is_some_and(|watched| self.group(&watched, LogIndex(0)).leaderless)
-    }
-
     /// The alarms that this node sees, the critical ones first.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {

@@ -15,17 +15,13 @@ use super::{
     access::{Need, Needs, needs},
     context::{Context, Deadline, open, unary},
     drain,
-    errors::{self, ApiError},
+    errors::ApiError,
     join::{Joining, ids},
     placement, splits,
 };
 use crate::{
-    alarms::Monitor,
-    join::invitations::NotInvited,
-    membership::past::PastMembers,
-    peer::client::PeerClient,
-    raft::group::{Group, Role},
-    runtime,
+    alarms::Monitor, join::invitations::NotInvited, membership::past::PastMembers,
+    peer::client::PeerClient, raft::group::Group, runtime,
 };
 
 /// Time between checks while an RPC waits for progress.
@@ -78,80 +74,6 @@ impl Admin {
         )))
     }
 
-    async fn transfer(
-        &self,
-        request: wire::TransferLeaderRequest,
-        deadline: Deadline,
-    ) -> Result<wire::TransferLeaderResponse, ApiError> {
-        let (group, me) = (self.group(request.group)?, self.context.node_id);
-        let vitals = group.vitals();
-        if vitals.role != Role::Leader {
-            return Err(ApiError::not_leader(vitals.leader, Effect::None));
-        }
-        let is_drained =
-            |node: u64| self.context.disk.builds.of(node).is_some_and(|build| build.drained);
-        // The last Hello may be older than a drain or its end, so the nodes are asked if in doubt.
-        let first = self.context.replicas.first().group().members();
-        let is_recorded = |node: u64| first.nodes.get(&node).is_some_and(|member| member.drained);
-        if vitals.voters.iter().any(|node| is_drained(*node) || is_recorded(*node)) {
-            self.context.peer_facts.ask(std::slice::from_ref(&group)).await;
-        }
-        let others = vitals.voters.iter().copied().filter(|id| *id != me);
-        let rank = |id: &u64| {
-            (group.may_hand_over_to(*id), !is_drained(*id), vitals.matched.get(id).copied())
-        };
-        let to = match request.to {
-            // The most advanced one has the least to catch up on.
-            0 => others.max_by_key(rank).ok_or_else(|| {
-                ApiError::invalid(format!(
-                    "group {} has no other voter that could lead it; add one first",
-                    group.id
-                ))
-            })?,
-            to if to == me => {
-                return Err(ApiError::invalid(format!(
-                    "node {to} already leads group {}",
-                    group.id
-                )));
-            }
-            to if is_drained(to) => {
-                return Err(ApiError::invalid(format!(
-                    "node {to} is drained and may be stopped at any time, so it does not get group \
-                     {}. End its drain first, or choose another node",
-                    group.id
-                )));
-            }
-            to if vitals.voters.contains(&to) => to,
-            to => {
-                return Err(ApiError::invalid(format!(
-                    "node {to} is not a voter of group {}, and only voters can lead",
-                    group.id
-                )));
-            }
-        };
-        if !group.may_hand_over_to(to) {
-            return Err(ApiError::invalid(format!(
-                "the disk of node {to} was stalled within the last minute, so node {me} still \
-                 leads group {}. Choose another voter, or wait until that disk has been well for a \
-                 minute",
-                group.id
-            )));
-        }
-        group.transfer_leadership(to).await.map_err(|why| ApiError::write_lost(&why))?;
-        let elected =
-            || group.leader().filter(|leader| leader.id != me || leader.term > vitals.term);
-        let leader = until(deadline, elected).await?;
-        // This is not retried, because each attempt leaves the group without a leader for a while.
-        if leader.id == me {
-            return Err(ApiError::invalid(format!(
-                "node {to} did not win its election, so node {me} leads group {} again. Check that \
-                 node {to} is up and has caught up, then repeat the request",
-                group.id
-            )));
-        }
-        Ok(wire::TransferLeaderResponse { leader: Some(errors::hint(leader)) })
-    }
-
     async fn snapshot(
         &self,
         request: wire::TriggerSnapshotRequest,
@@ -192,7 +114,9 @@ impl AdminService for Admin {
         transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse =
             |admin, _, request, deadline| admin.transfer(request, deadline);
         drain(DrainRequest) -> DrainResponse =
-            |admin, _, request, deadline| admin.drain(request, deadline);
+            |admin, _, request, deadline| drain::drain(&admin.context, request, deadline);
+        drain_member(DrainMemberRequest) -> DrainResponse =
+            |admin, _, request, deadline| drain::drain_member(&admin.context, request, deadline);
         record_drain(RecordDrainRequest) -> MembersResponse =
             |admin, _, request, deadline| {
                 deadline.run(drain::record(&admin.context, request), Effect::Unknown)
@@ -311,6 +235,7 @@ needs! {
     wire::BatchDigestsRequest => Observe;
     wire::TransferLeaderRequest => Operate;
     wire::DrainRequest => Operate;
+    wire::DrainMemberRequest => Operate;
     wire::RecordDrainRequest => Operate;
     wire::ReserveNodeIdRequest => Operate;
     wire::PreferLeadersRequest => Operate;

@@ -1,6 +1,6 @@
 //! Drains a node for maintenance: it leads no group, and load balancers send it no traffic.
 //!
-//! The leader of group 0 decides whether the node is safe to stop (`crate::membership::caught_up`),
+//! The leader of group 0 decides whether the node is safe to stop ([`quorate_proto::stopping`]),
 //! and records that in the members list, so that concurrent drains see each other. The node has the
 //! record removed when it is back.
 //!
@@ -10,29 +10,25 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_proto::{
-    admin::v1::{DrainRequest, DrainResponse, MembersResponse, RecordDrainRequest},
+    admin::v1::{
+        DrainMemberRequest, DrainRequest, DrainResponse, MembersResponse, RecordDrainRequest,
+    },
+    raft::v1::leadership_call,
     refusals,
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{
-    level::FormatLevel,
-    planted,
-    types::{GroupId, LogIndex},
-};
+use quorate_state_machine::{level::FormatLevel, planted, types::GroupId};
 use tonic::Request;
 
 use super::{
-    admin::Admin,
     context::{Context, Deadline},
     errors::ApiError,
-    levels, members,
+    leadership, levels, members,
 };
 use crate::{
-    alarms::Monitor,
-    connections::dial::Dialer,
-    disk::health::Health,
+    hand_over::{self, Cause, Failure},
     member::NodeId,
-    membership::{caught_up, change::Members},
+    membership::change::Members,
     raft::group::{Group, Role},
     runtime::{self, Instant},
 };
@@ -48,6 +44,9 @@ const ASK_FOR: Duration = Duration::from_secs(6);
 
 /// Timeout for the check of this node's files.
 const CHECK_FILES_FOR: Duration = Duration::from_secs(2);
+
+/// A leader that has been silent for this many election timeouts counts as lost.
+const LOST_AFTER: u32 = 2;
 
 /// Election timeouts that the other voters get to elect a leader among themselves.
 const HEAD_START: u32 = 3;
@@ -96,47 +95,43 @@ fn set(context: &Context, until: Option<Until>) {
     context.disk.builds.set_drained(until.is_some());
 }
 
-/// The voter that should lead instead of this node: it answers, is not drained, and has the log up
-/// to `index`. A leader that begins a hand-over proposes nothing more, so it must not try any
-/// other.
-async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<NodeId> {
-    context.peer_facts.ask(std::slice::from_ref(group)).await;
-    let (vitals, builds) = (group.vitals(), &context.disk.builds);
-    let able = vitals.matched.into_iter().filter(|(node, matched)| {
-        group.may_hand_over_to(*node)
-            && vitals.voters.contains(node)
-            && *matched >= index
-            && builds.of(*node).is_some_and(|build| !build.drained)
-    });
-    able.max_by_key(|(node, matched)| (!builds.is_full(*node), *matched)).map(|(node, _)| node)
+/// Makes one attempt to hand `group` over to a voter that is not drained.
+async fn give_away(context: &Context, group: &Group) -> Result<(), Failure> {
+    let peers = context.peer_facts.client();
+    let successor = match hand_over::find(peers, group, Cause::Stopping, None).await {
+        Ok(successor) if !successor.is_drained => successor,
+        // The drain was forced, or a voter has failed since.
+        _ => hand_over::find(peers, group, Cause::Planned, None).await?,
+    };
+    if !successor.is_drained && context.drained.until().is_some() {
+        successor.take_over(peers, group).await?;
+    }
+    Ok(())
 }
 
 /// Leaves the leadership of a group to the others, as far as they can take it, while this drain lasts.
-async fn stand_back(context: &Context, monitor: Option<&Monitor>, id: GroupId, mine: Until) {
+async fn stand_back(context: &Context, id: GroupId, mine: Until) {
     let mut last_led = runtime::now();
-    // From the previous check: under load, a healthy follower may never have the very latest entry.
-    let mut committed = None;
     while context.drained.until() == Some(mine) && runtime::now() < mine.at {
         if let Ok(replica) = context.replicas.get(id) {
             let group = replica.group();
-            let index = committed.unwrap_or_else(|| group.standing().commit_index);
-            if !monitor.is_some_and(|monitor| monitor.is_leaderless(group)) {
+            let leads = group.role() == Role::Leader;
+            let is_heard =
+                replica.contact.age().is_some_and(|age| age <= group.leader_lease() * LOST_AFTER);
+            if leads || (is_heard && group.leader().is_some()) {
                 last_led = runtime::now();
             }
             group.stand_for_election(last_led.elapsed() > group.leader_lease() * HEAD_START);
-            if group.role() == Role::Leader
-                && let Some(to) = successor(context, group, index).await
-            {
-                group.hand_over_to(to).await;
+            if leads && let Err(why) = give_away(context, group).await {
+                tracing::debug!(group = id.0, "no voter takes over: {why}");
             }
-            committed = Some(group.standing().commit_index);
         }
         runtime::sleep(WATCH_EVERY).await;
     }
 }
 
 /// Keeps leaderships away until the drain expires or is ended.
-async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: Until) {
+async fn keep_away(context: Arc<Context>, mine: Until) {
     // A split or a move may add groups meanwhile.
     let (mut each, mut known) = (futures::stream::FuturesUnordered::new(), BTreeSet::new());
     loop {
@@ -146,7 +141,7 @@ async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: U
             .into_iter()
             .map(|group| group.id)
             .filter(|id| known.insert(*id));
-        each.extend(new.map(|id| stand_back(&context, monitor.as_deref(), id, mine)));
+        each.extend(new.map(|id| stand_back(&context, id, mine)));
         if let Ok(None) = runtime::timeout(WATCH_EVERY, futures::StreamExt::next(&mut each)).await {
             break;
         }
@@ -159,7 +154,7 @@ async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: U
     }
 }
 
-/// Checks that `node` is safe to stop. The members are asked, because their last Hellos may be seconds old.
+/// Checks that `node` is safe to stop.
 async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), ApiError> {
     if planted::is("drain_counts_no_voters") {
         return Ok(());
@@ -171,68 +166,7 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
         );
         ApiError::of(ErrorKind::Conflict, message)
     };
-    if context.replicas.placement().is_some() {
-        return context.placement.can_stop(node, first).await.map_err(needed);
-    }
-    let (groups, builds, me) =
-        (context.replicas.all_groups()?, &context.disk.builds, context.node_id);
-    let build = |voter| if voter == me { Some(builds.mine()) } else { builds.of(voter) };
-    let is_full =
-        |voter| if voter == me { context.disk.reserve.is_full() } else { builds.is_full(voter) };
-    let health =
-        |voter| if voter == me { builds.disks.own() } else { builds.disks.of(voter).health };
-    let applied = |voter, group: &Group| match voter == me {
-        true => group.watch_applied().borrow().index,
-        false => builds.applied(voter, group.id).unwrap_or_default(),
-    };
-    context.peer_facts.ask(&groups).await;
-    // The leader is among the voters.
-    let committed = |group: &Group| {
-        let vitals = group.vitals();
-        vitals
-            .voters
-            .iter()
-            .map(|voter| applied(*voter, group))
-            .fold(vitals.commit_index, LogIndex::max)
-    };
-    let (committed, began): (Vec<_>, _) = (groups.iter().map(committed).collect(), runtime::now());
-    loop {
-        let mut reasons = BTreeSet::new();
-        for (group, committed) in groups.iter().zip(&committed) {
-            let problem = |voter| {
-                let Some(build) = build(voter) else { return Some("does not answer".to_owned()) };
-                let is_recorded = first.nodes.get(&voter).is_some_and(|member| member.drained);
-                if build.drained || is_recorded {
-                    return Some("is drained".to_owned());
-                } else if health(voter) == Health::Stalled {
-                    return Some("has a stalled disk".to_owned());
-                } else if is_full(voter) && !is_full(node) {
-                    return Some("has a full disk".to_owned());
-                }
-                caught_up::lacks(applied(voter, group), *committed)
-                    .map(|_| "has not caught up".to_owned())
-            };
-            reasons.extend(
-                caught_up::safe_to_stop(node, &group.vitals().voters, problem)
-                    .err()
-                    .into_iter()
-                    .flatten(),
-            );
-            if group.leader().is_none() || group.members().changing {
-                reasons.insert(format!(
-                    "group {} has no leader, or is changing its members",
-                    group.id
-                ));
-            }
-        }
-        if reasons.is_empty() {
-            return Ok(());
-        } else if began.elapsed() >= caught_up::WITHIN {
-            return Err(needed(reasons));
-        }
-        runtime::sleep(CHECK_EVERY).await;
-        context.peer_facts.ask(&groups).await;
-    }
+    context.placement.can_stop(node, first).await.map_err(needed)
 }
 
 /// On the leader of group 0: decides, and changes the record.
@@ -260,12 +194,27 @@ pub(super) async fn record(
 }
 
 /// Has the leader of group 0 change the record of this node.
-async fn ask_leader(
-    context: &Context,
-    dialer: &Dialer,
-    request: RecordDrainRequest,
-) -> Result<(), ApiError> {
+async fn ask_leader(context: &Context, request: RecordDrainRequest) -> Result<(), ApiError> {
     let request = RecordDrainRequest { node_id: context.node_id, ..request };
+    let leader = context.replicas.first().group().leader();
+    if let Some(leader) = leader.filter(|leader| leader.id != context.node_id) {
+        let call = leadership_call::Request::RecordDrain(request);
+        match leadership::pass_on::<MembersResponse>(
+            context,
+            leader.id,
+            call,
+            Deadline::within(ASK_FOR),
+        )
+        .await
+        {
+            Ok(Some(_)) => return Ok(()),
+            Err(needed) if needed.0.kind() == ErrorKind::Conflict => return Err(needed),
+            Err(error) => return Err(undecided(&error.0.message)),
+            // A release before 0.10.0 has this call only at its client port.
+            Ok(None) => {}
+        }
+    }
+    let dialer = &context.peer_facts.client().options().dialer;
     let Some(mut leader) = members::first_leader(context, dialer)? else {
         return Deadline::within(ASK_FOR)
             .run(record(context, request), Effect::None)
@@ -279,16 +228,17 @@ async fn ask_leader(
         let is_needed = status.code() == refusals::code(&ApiError::of(ErrorKind::Conflict, "").0);
         match is_needed {
             true => ApiError::of(ErrorKind::Conflict, status.message()),
-            false => ApiError::of(
-                ErrorKind::Unavailable,
-                format!("the leader of group 0: {}", status.message()),
-            ),
+            false => undecided(status.message()),
         }
     })
 }
 
+fn undecided(why: &str) -> ApiError {
+    ApiError::of(ErrorKind::Unavailable, format!("the leader of group 0: {why}"))
+}
+
 /// Removes the record of a drain once it is over: after a restart, or when it expires.
-pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
+pub async fn report_back(context: Arc<Context>) {
     let group = context.replicas.first().group();
     while !context.stop.is_cancelled() {
         runtime::next_beat(WATCH_EVERY).await;
@@ -300,7 +250,7 @@ pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
                 if_log_index: Some(members.log_index.0),
                 ..Default::default()
             };
-            if let Err(error) = ask_leader(&context, &dialer, request).await {
+            if let Err(error) = ask_leader(&context, request).await {
                 tracing::debug!("the end of the drain is not recorded yet: {}", error.0.message);
             }
         }
@@ -320,14 +270,14 @@ async fn check_restart(context: &Context) -> Result<(), ApiError> {
 }
 
 /// Fails if this node is needed, or might not start again.
-async fn decide(context: &Context, dialer: &Dialer, force: bool) -> Result<(), ApiError> {
+async fn decide(context: &Context, force: bool) -> Result<(), ApiError> {
     if !force {
         check_restart(context).await?;
     }
     let first = context.replicas.first().group();
     if first.state().level() >= FormatLevel::SEALS {
         let request = RecordDrainRequest { drained: true, force, ..Default::default() };
-        return ask_leader(context, dialer, request).await.or_else(|error| match force {
+        return ask_leader(context, request).await.or_else(|error| match force {
             // The others see it in this node's Hellos.
             true => Ok(()),
             false => Err(error),
@@ -342,59 +292,81 @@ async fn decide(context: &Context, dialer: &Dialer, force: bool) -> Result<(), A
     checked
 }
 
-impl Admin {
-    pub(super) async fn drain(
-        &self,
-        request: DrainRequest,
-        deadline: Deadline,
-    ) -> Result<DrainResponse, ApiError> {
-        let (context, dialer) = (&self.context, self.peers.options().dialer.clone());
-        if request.end {
-            let _one = context.drained.asking.lock().await;
-            set(context, None);
-            if context.replicas.first().group().state().level() >= FormatLevel::SEALS
-                && let Err(error) =
-                    ask_leader(context, &dialer, RecordDrainRequest::default()).await
-            {
-                tracing::info!("the end of the drain is recorded later: {}", error.0.message);
-            }
-            return Ok(DrainResponse { until_ms: 0 });
-        }
-        let for_ms = if request.for_ms == 0 { HOUR_MS } else { request.for_ms };
-        if for_ms > LONGEST_MS {
-            return Err(ApiError::invalid(format!("for_ms is {for_ms}, and at most {LONGEST_MS}")));
-        }
-        // In a task, so that a caller that goes away leaves nothing half done.
-        let (owned, monitor) = (context.clone(), self.monitor.clone());
-        let begun = runtime::spawn(async move {
-            let context = &owned;
-            let _one = context.drained.asking.lock().await;
-            decide(context, &dialer, request.force).await?;
-            let until = Until {
-                at: runtime::now() + Duration::from_millis(for_ms),
-                ms: context.access.wall_ms().saturating_add(for_ms),
-            };
-            set(context, Some(until));
-            context
-                .replicas
-                .local_groups()
-                .iter()
-                .for_each(|group| group.stand_for_election(false));
-            tracing::info!(for_ms, "this node is drained");
-            runtime::spawn(keep_away(context.clone(), monitor, until));
-            Ok::<_, ApiError>(until)
-        });
-        let until = begun.await.map_err(|_| ApiError::shutting_down())??;
-        let done = async {
-            let leads = || {
-                let mut groups = context.replicas.local_groups().into_iter();
-                groups.any(|group| group.role() == Role::Leader && group.vitals().voters.len() > 1)
-            };
-            while leads() || context.admission.in_flight_bytes() > 0 {
-                runtime::sleep(CHECK_EVERY).await;
-            }
-            Ok(DrainResponse { until_ms: until.ms })
-        };
-        deadline.run(done, Effect::Applied).await
+/// Drains any member, or ends its drain.
+pub(super) async fn drain_member(
+    context: &Arc<Context>,
+    request: DrainMemberRequest,
+    deadline: Deadline,
+) -> Result<DrainResponse, ApiError> {
+    let node = request.node_id;
+    let request = request.drain.unwrap_or_default();
+    if node == context.node_id {
+        return drain(context, request, deadline).await;
     }
+    if !context.replicas.first().group().members().nodes.contains_key(&node) {
+        return Err(ApiError::invalid(format!("node {node} is not a member")));
+    }
+    let call = leadership_call::Request::Drain(request);
+    leadership::pass_on(context, node, call, deadline).await?.ok_or_else(|| {
+        let message = format!(
+            "node {node} runs a release that can be drained only at its own client address. Stop it \
+             with SIGTERM instead, which hands its groups over"
+        );
+        ApiError::of(ErrorKind::Unsupported, message)
+    })
+}
+
+/// Drains this node, or ends its drain.
+pub(super) async fn drain(
+    context: &Arc<Context>,
+    request: DrainRequest,
+    deadline: Deadline,
+) -> Result<DrainResponse, ApiError> {
+    if request.end {
+        let _one = context.drained.asking.lock().await;
+        set(context, None);
+        if context.replicas.first().group().state().level() >= FormatLevel::SEALS
+            && let Err(error) = ask_leader(context, RecordDrainRequest::default()).await
+        {
+            tracing::info!("the end of the drain is recorded later: {}", error.0.message);
+        }
+        return Ok(DrainResponse { until_ms: 0 });
+    }
+    let for_ms = if request.for_ms == 0 { HOUR_MS } else { request.for_ms };
+    if for_ms > LONGEST_MS {
+        return Err(ApiError::invalid(format!("for_ms is {for_ms}, and at most {LONGEST_MS}")));
+    }
+    let mut led = context.replicas.local_groups();
+    led.retain(|group| group.role() == Role::Leader);
+    let led: Vec<GroupId> = led.into_iter().map(|group| group.id).collect();
+    // In a task, so that a caller that goes away leaves nothing half done.
+    let owned = context.clone();
+    let begun = runtime::spawn(async move {
+        let context = &owned;
+        let _one = context.drained.asking.lock().await;
+        decide(context, request.force).await?;
+        let until = Until {
+            at: runtime::now() + Duration::from_millis(for_ms),
+            ms: context.access.wall_ms().saturating_add(for_ms),
+        };
+        set(context, Some(until));
+        context.replicas.local_groups().iter().for_each(|group| group.stand_for_election(false));
+        tracing::info!(for_ms, "this node is drained");
+        runtime::spawn(keep_away(context.clone(), until));
+        Ok::<_, ApiError>(until)
+    });
+    let until = begun.await.map_err(|_| ApiError::shutting_down())??;
+    let done = async {
+        let is_pending = |group: &Group| match group.leader() {
+            Some(leader) => leader.id == context.node_id && group.vitals().voters.len() > 1,
+            // The election may still need this node.
+            None => !request.force && led.contains(&group.id),
+        };
+        let is_needed = || context.replicas.local_groups().iter().any(is_pending);
+        while is_needed() || context.admission.in_flight_bytes() > 0 {
+            runtime::sleep(CHECK_EVERY).await;
+        }
+        Ok(DrainResponse { until_ms: until.ms })
+    };
+    deadline.run(done, Effect::Applied).await
 }

@@ -6,7 +6,7 @@
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
-//! - `status`, `recent`, `digests`, `members`, `goals`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
+//! - `status`, `recent`, `digests`, `members`, `goals`, `levels`, `leadership`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `presence`: which gateways, archivers and mirrors have reported to this node.
 //! - `intake`: checks, unpacks and packs the batches of appends and copies.
 //! - `topic_shares`: what `recent` reports about topics and Kafka gateways.
@@ -41,6 +41,7 @@ mod goals;
 pub mod health;
 mod intake;
 pub mod join;
+pub mod leadership;
 mod levels;
 pub mod links;
 pub mod logs;

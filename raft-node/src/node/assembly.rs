@@ -32,6 +32,7 @@ use crate::{
         context::Context,
         drain::Drained,
         forward::Forwarder,
+        leadership,
         read::{Archive, ArchiveReads},
         relay::Relay,
     },
@@ -360,6 +361,10 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
         runtime::spawn(Groups::keep_hosting(Arc::downgrade(&groups)));
         runtime::spawn(dead_leaders::watch(Arc::downgrade(&context), host.hang_ups()));
         start_placement(&host, &placement);
+        host.set_leadership({
+            let context = Arc::downgrade(&context);
+            Box::new(move |call| leadership::answer(context.clone(), call).boxed())
+        });
         runtime::spawn(crate::placement::quotas::run(placement.clone()));
     }
     host.set_fresh_groups(groups.fresh().iter().map(|id| id.0));

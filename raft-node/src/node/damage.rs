@@ -16,13 +16,11 @@ use super::{
 };
 use crate::{
     api::context::Context,
+    hand_over::{self, Cause},
     log_store::LogStore,
     member::NodeId,
     peer::book::PeerBook,
-    raft::{
-        group::{Group, Role},
-        state_machine::RefusedCopy,
-    },
+    raft::{group::Group, state_machine::RefusedCopy},
     repair::{
         findings::Subject,
         preload::{self, Evicted},
@@ -44,7 +42,7 @@ const REFUSALS: u32 = 3;
 /// A leader can't purge entries that it is trying to send. It steps down after this many requests.
 const PURGE_REQUESTS: u32 = 3;
 
-/// As the target of a hand-over: the voter with most of the Raft log.
+/// As the target of a hand-over: the leader chooses.
 const ANY_VOTER: NodeId = 0;
 
 /// Starts the scrub, the preloading of the rows that it evicts, and these steps.
@@ -148,18 +146,17 @@ impl Steps {
         group.purge(upto).await
     }
 
-    /// Hands the leadership over, if this node has it and another voter is in touch.
+    /// Hands the leadership over, if this node has it and another voter can take it.
     async fn step_down(&mut self, group: &Group) -> Result<(), String> {
-        let vitals = group.vitals();
-        let is_current =
-            |id: &NodeId| vitals.matched.get(id).is_some_and(|at| *at >= vitals.commit_index);
-        let has_successor = vitals.voters.iter().any(|id| *id != group.node_id() && is_current(id));
-        if vitals.role != Role::Leader || !has_successor || !self.may_hand_over(group.id) {
+        let peers = self.context.peer_facts.client().clone();
+        let Ok(successor) = hand_over::find(&peers, group, Cause::Planned, None).await else {
+            return Ok(());
+        };
+        if !self.may_hand_over(group.id) {
             return Ok(());
         }
         tracing::warn!(group = group.id.0, "this leader steps down because of damage");
-        let handed = runtime::timeout(HAND_OVER_TIMEOUT, group.hand_over()).await;
-        handed.map_err(|_| "no voter took over in time".to_owned())
+        successor.take_over(&peers, group).await.map(drop).map_err(|why| why.to_string())
     }
 
     /// Asks a leader that keeps sending damaged snapshots to hand over. Every release can do that.

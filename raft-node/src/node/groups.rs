@@ -23,6 +23,7 @@ use crate::{
     api::{access, context::Context},
     clock::AgreedClock,
     disk::full::is_disk_full,
+    hand_over,
     layout::KnownLayout,
     log_store::GroupLog,
     member::ReplicaId,
@@ -159,7 +160,6 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let (group, catching_up) =
             core.inspect_err(|_| repairer.iter().for_each(runtime::Task::abort))?;
         let disks = &self.host.builds().disks;
-        let group = group.knowing(disks.clone());
         let contact = Contact::default();
         let gated = Gated::new(
             group.raft().clone(),
@@ -538,7 +538,8 @@ impl<L: RaftLog + LogSize> Groups<L> {
         let (group, Parts { host, freshness, log_of, .. }) = (replica.group(), &self.parts);
         let state = group.state();
         stopped.insert(state.replica(), (Arc::downgrade(state), state.lease()));
-        if runtime::timeout(HAND_OVER, group.hand_over()).await.is_err() {
+        let handed_over = hand_over::before_stop(&self.parts.peer_client, group);
+        if runtime::timeout(HAND_OVER, handed_over).await.is_err() {
             tracing::warn!(group = id.0, "no voter took over in time; the others will elect one");
         }
         host.set_group(state.replica(), None);

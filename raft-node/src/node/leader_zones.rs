@@ -12,9 +12,10 @@ use super::neighbours;
 use crate::{
     api::context::Context,
     disk::health::Health,
+    hand_over::{self, Cause},
     member::NodeId,
     membership::change::{Leading, Member, Members},
-    peer::{client::PeerClient, transport::PeerAddress},
+    peer::client::PeerClient,
     raft::group::{Group, Role},
     runtime::{self, Instant},
 };
@@ -25,9 +26,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long the same voter must have been the better leader. By then all nodes have said Hello to each
 /// other, so that the next leader finds no reason to hand back.
 const CALM: Duration = neighbours::PAUSE.saturating_add(CHECK_EVERY);
-
-/// Timeout for the Hello to the next leader.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// A voter, as the leader of its group knows it.
 #[derive(Clone, Debug)]
@@ -92,18 +90,24 @@ pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
                 continue;
             }
             found.remove(&group.id);
-            // Its state may have changed since its last Hello.
-            if greet(&client, group, node).await
-                && better(&context, group, &zones, committed) == Some((term, node))
+            let successor = match hand_over::find(&client, group, Cause::Planned, Some(node)).await
             {
-                tracing::info!(
-                    group = group.id.0,
-                    "node {node} takes over: leaders are preferred in {}",
-                    zones.join(", ")
-                );
-                group.hand_over_to(node).await;
-                break;
+                Ok(successor) if successor.is_preferred() => successor,
+                Ok(_) => continue,
+                Err(why) => {
+                    tracing::warn!(group = group.id.0, "the preferred zone can't lead: {why}");
+                    continue;
+                }
+            };
+            tracing::info!(
+                group = group.id.0,
+                "node {node} takes over: leaders are preferred in {}",
+                zones.join(", ")
+            );
+            if let Err(why) = successor.take_over(&client, group).await {
+                tracing::warn!(group = group.id.0, "the hand-over has failed: {why}");
             }
+            break;
         }
     }
 }
@@ -139,13 +143,6 @@ fn voters(context: &Context, members: &Members, leading: Leading) -> Vec<Voter> 
             && builds.disks.of(*node).health.accepts_hand_over(),
     };
     voters.map(voter).collect()
-}
-
-async fn greet(client: &PeerClient, group: &Group, node: NodeId) -> bool {
-    let Some(member) = group.members().nodes.remove(&node) else { return false };
-    let to = PeerAddress { node_id: node, address: member.address.peer };
-    let answer = client.hello(&to, ANSWER_WITHIN).await;
-    answer.inspect_err(|error| tracing::debug!(node, %error, "it does not take over")).is_ok()
 }
 
 #[cfg(test)]

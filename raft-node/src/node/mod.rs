@@ -125,7 +125,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     }
     runtime::spawn(access::report_open_ports(parts.context.clone(), config.listen.is_local()));
     let dialer = parts.peer_options.dialer.clone();
-    runtime::spawn(drain::report_back(parts.context.clone(), dialer.clone()));
+    runtime::spawn(drain::report_back(parts.context.clone()));
     runtime::spawn(access::grant::fulfil(parts.context.clone(), config.data_dir.clone(), dialer));
     if !parts.groups.fresh().is_empty() {
         let replicas = parts.context.replicas.clone();

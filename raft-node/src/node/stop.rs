@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{running_node::RunningNode, serve::Servers};
 use crate::{
     api::context::{LAST_APPENDS, LAST_READS},
+    hand_over,
     raft::group::Group,
     runtime,
     shutdown::Phases,
@@ -52,7 +53,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
             }
         })
         .then("hand over", HAND_OVER, || async {
-            let all = groups.iter().map(Group::hand_over);
+            let all = groups.iter().map(|group| hand_over::before_stop(&parts.peer_client, group));
             runtime::join_all(all).await;
         })
         .then("put files back", PUT_FILES_BACK, || async {

@@ -5,6 +5,7 @@ mod checks;
 mod copies;
 mod error;
 mod hello;
+mod leadership;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,6 +26,7 @@ pub use self::{
 };
 use super::{
     book::PeerBook,
+    builds::Builds,
     host::HostTable,
     identity::{LocalIdentity, Mismatch, check},
     options::PeerOptions,
@@ -116,6 +118,11 @@ impl PeerClient {
 
     pub(super) fn host(&self) -> &HostTable {
         &self.host
+    }
+
+    /// What peers have reported in Hellos.
+    pub(crate) fn builds(&self) -> &Builds {
+        self.host.builds()
     }
 
     pub(super) fn stats(&self) -> &PeerStats {

@@ -15,6 +15,7 @@ use futures::{
 use quorate_proto::raft::v1::{
     self as pb, control_frame::Request, control_reply_frame::Reply, peer_error::Kind,
 };
+use quorate_state_machine::planted;
 
 use super::{
     endpoint::{Shared, check_own_vote, error},
@@ -115,7 +116,15 @@ async fn decide(shared: &Shared, frame: pb::ControlFrame) -> Result<Reply, pb::P
                 .map(Reply::Placement)
                 .ok_or_else(|| error(Kind::Unavailable, "the node is starting"))
         }
-        None => Err(error(Kind::Unsupported, "a control request of an unknown kind")),
+        Some(Request::Leadership(call)) if call.request.is_some() && !planted::first_release() => {
+            let reply = shared.host.leadership(call).await;
+            reply
+                .map(Reply::Leadership)
+                .ok_or_else(|| error(Kind::Unavailable, "the node is starting or stopping"))
+        }
+        Some(Request::Leadership(_)) | None => {
+            Err(error(Kind::Unsupported, "a control request of an unknown kind"))
+        }
     }
 }
 

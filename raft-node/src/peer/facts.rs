@@ -28,6 +28,12 @@ impl PeerFacts {
         Self { client, builds }
     }
 
+    /// The client through which it asks.
+    #[must_use]
+    pub fn client(&self) -> &Arc<PeerClient> {
+        &self.client
+    }
+
     /// What this node reports.
     #[must_use]
     pub fn mine(&self) -> Build {
@@ -71,9 +77,7 @@ impl PeerFacts {
 
     /// The same with another timeout.
     pub async fn answers_within(&self, group: &Group, node_id: NodeId, timeout: Duration) -> bool {
-        let Some(member) = group.members().nodes.remove(&node_id) else { return false };
-        let to = PeerAddress { node_id, address: member.address.peer };
-        if let Err(error) = self.client.hello(&to, timeout).await {
+        if let Err(error) = self.client.hello_to_member(group, node_id, timeout).await {
             tracing::debug!(peer = node_id, %error, "a member did not answer");
             return false;
         }

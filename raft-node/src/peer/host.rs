@@ -27,6 +27,9 @@ type Addresses = dyn Fn(NodeId) -> Vec<String> + Send + Sync;
 
 type Placement = dyn Fn(pb::PlacementCall) -> BoxFuture<'static, pb::NodeReport> + Send + Sync;
 
+type Leadership =
+    dyn Fn(pb::LeadershipCall) -> BoxFuture<'static, Option<pb::LeadershipReply>> + Send + Sync;
+
 /// Takes a group, and whether the view has to be proven current.
 type Views = dyn Fn(GroupId, bool) -> BoxFuture<'static, Result<ReadView, String>> + Send + Sync;
 
@@ -62,6 +65,8 @@ pub struct HostTable {
     groups: RwLock<BTreeMap<u32, (ReplicaId, Arc<dyn PeerHandler>)>>,
     /// Answers calls about placement, once the groups are running.
     placement: OnceLock<Box<Placement>>,
+    /// Answers calls about hand-overs and drains, once the groups are running.
+    leadership: OnceLock<Box<Leadership>>,
     /// Shows states to peers that repair theirs, once the groups are running.
     views: OnceLock<Box<Views>>,
     /// Tells peers whether a state is intact, once the groups are running.
@@ -89,6 +94,7 @@ impl HostTable {
             initial_groups,
             groups,
             placement: OnceLock::new(),
+            leadership: OnceLock::new(),
             views: OnceLock::new(),
             verifier: OnceLock::new(),
             copies: OnceLock::new(),
@@ -148,6 +154,22 @@ impl HostTable {
     /// `None` while the node is starting.
     pub(super) async fn placement(&self, call: pb::PlacementCall) -> Option<pb::NodeReport> {
         Some(self.placement.get()?(call).await)
+    }
+
+    /// Sets what answers calls about hand-overs and drains.
+    ///
+    /// # Panics
+    /// On the second call.
+    pub fn set_leadership(&self, answer: Box<Leadership>) {
+        assert!(
+            self.leadership.set(answer).is_ok(),
+            "invariant: a node puts its groups together once"
+        );
+    }
+
+    /// `None` while the node is starting or stopping.
+    pub(super) async fn leadership(&self, call: pb::LeadershipCall) -> Option<pb::LeadershipReply> {
+        self.leadership.get()?(call).await
     }
 
     /// Sets where the views for peers come from.

@@ -14,9 +14,10 @@ use quorate_state_machine::{
 use super::Placement;
 use crate::{
     disk::volume,
+    hand_over::{self, Cause},
     member::{Listed, NodeId, Placed},
     membership::change::Change,
-    peer::transport::PeerAddress,
+    peer::{client::PeerClient, transport::PeerAddress},
     raft::group::{Group, Role},
     repair::remaining,
     replicas::{FIRST, Replica},
@@ -97,6 +98,7 @@ pub(super) async fn exclude_split(replica: &Replica, admission: &Admission) -> a
 }
 
 async fn take(
+    peers: Arc<PeerClient>,
     first: Group,
     replica: Arc<Replica>,
     admission: Admission,
@@ -104,20 +106,12 @@ async fn take(
 ) -> anyhow::Result<()> {
     let group = replica.group();
     if step.hand_over_to != 0 {
-        let can_lead =
-            group.members().nodes.get(&step.hand_over_to).is_some_and(|member| member.voter);
-        anyhow::ensure!(can_lead, "node {} has no vote", step.hand_over_to);
-        anyhow::ensure!(
-            group.may_hand_over_to(step.hand_over_to),
-            "the disk of node {} was stalled within the last minute",
-            step.hand_over_to
-        );
         if step.promote != 0 {
             // Only this leader has kept the entries after the new replica's snapshot. With a
             // hand-over before that replica could be promoted, the copy would begin again.
             group.plan_change(&change(step.promote, 0, LogIndex(step.members_index))).await?;
         }
-        group.hand_over_to(step.hand_over_to).await;
+        hand_over::run(&peers, group, Cause::Planned, Some(step.hand_over_to)).await?;
         return Ok(());
     }
     let plan =
@@ -164,7 +158,8 @@ impl Placement {
             let first = self.replicas.first().group().clone();
             self.verify_remaining(replica.group(), step).await?;
             // In a task, so that a caller that goes away leaves nothing half done.
-            runtime::spawn(take(first, replica, self.admission.clone(), step)).await?
+            runtime::spawn(take(self.client.clone(), first, replica, self.admission.clone(), step))
+                .await?
         };
         NodeReport {
             refused: taken.await.err().map(|why| why.to_string()).unwrap_or_default(),

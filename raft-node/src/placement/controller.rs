@@ -428,7 +428,13 @@ impl<'a> Controller<'a> {
             .find(|status| status.started)
             .and_then(|status| status.moving)
             .map(|step| (step.from, step.to));
-        let step = first_group::step(first.clone(), members.clone(), votes, removable);
+        let step = first_group::step(
+            &self.placement.client,
+            first.clone(),
+            members.clone(),
+            votes,
+            removable,
+        );
         let done =
             runtime::timeout(COMMIT_WITHIN, step).await.map_err(|_| "the step takes long")?;
         done.map_err(|why| why.to_string())

@@ -9,7 +9,13 @@ use super::{
     agent::change,
     plan::{self, Cluster, Health, Node},
 };
-use crate::{member::NodeId, membership::change::Members, raft::group::Group};
+use crate::{
+    hand_over::{self, Cause},
+    member::NodeId,
+    membership::change::Members,
+    peer::client::PeerClient,
+    raft::group::Group,
+};
 
 /// Five, unless that would put a majority into one zone where three voters need not.
 fn voters_wanted(map: &PlacementMap, nodes: &BTreeMap<NodeId, Node>) -> usize {
@@ -63,6 +69,7 @@ pub(super) fn plan(
 
 /// Takes the next step, if there is one. `removable` is a node that leaves, and has no other replica.
 pub(super) async fn step(
+    peers: &PeerClient,
     group: Group,
     members: Members,
     votes: Option<(NodeId, NodeId)>,
@@ -75,7 +82,7 @@ pub(super) async fn step(
         _ if members.changing => plan(0, 0).await?.demoting(),
         (_, Some(node)) => plan(0, node).await?,
         (Some((from, _)), _) if from == group.node_id() => {
-            group.hand_over().await;
+            hand_over::run(peers, &group, Cause::Planned, None).await?;
             return Ok(true);
         }
         (Some((from, to)), _) => plan(to, from).await?.demoting(),

@@ -1,25 +1,38 @@
 //! Whether the groups can do without a node or a zone (G15), by
-//! the definitions in `membership::caught_up`.
+//! the definitions in `membership::caught_up` and [`quorate_proto::stopping`]. Works with and without a map.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use quorate_proto::{raft::v1::ReplicaReport, zones::CriticalZones};
+use quorate_proto::{
+    raft::v1::{Canvass, ReplicaReport},
+    stopping::{self, Voter},
+    zones::CriticalZones,
+};
+use quorate_state_machine::types::{GroupId, LogIndex};
 
 use super::{Placement, Survey};
 use crate::{
+    disk::health::Health,
+    hand_over::reach,
     member::NodeId,
     membership::{caught_up, change::Members},
+    peer::facts::PeerFacts,
     raft::group::Role,
     runtime,
 };
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// A group's voters, each with the reason why it does not count.
-type Voters = BTreeMap<NodeId, Option<&'static str>>;
+/// A group, as a survey has found it.
+struct Surveyed {
+    id: GroupId,
+    /// Its commit index when the check began.
+    committed: LogIndex,
+    voters: Vec<Voter>,
+}
 
 impl Placement {
     /// The zones that groups depend on, with or without a map. Only the leader of group 0 reports
@@ -49,11 +62,68 @@ impl Placement {
     /// # Errors
     /// The reasons why it is needed.
     pub async fn can_stop(&self, node: NodeId, first: &Members) -> Result<(), BTreeSet<String>> {
-        let rule = |_, voters: &Voters| {
-            let ids: Vec<NodeId> = voters.keys().copied().collect();
-            caught_up::safe_to_stop(node, &ids, |voter| voters[&voter].map(str::to_owned))
+        let rule = |group: &Surveyed| {
+            let mut voters = group.voters.clone();
+            for voter in &mut voters {
+                // A voter that only stores the entries could not serve as the leader.
+                voter.is_behind |= self.applied(voter.id, group.id) < group.committed;
+            }
+            stopping::why_needed(node, &voters)
         };
-        self.check_groups_of(node, first, rule).await
+        let mut groups = self.check_groups_of(node, first, rule).await?;
+        self.check_links(node, &mut groups).await;
+        let reasons: BTreeSet<String> =
+            groups.iter().flat_map(|group| stopping::why_needed(node, &group.voters)).collect();
+        if reasons.is_empty() { Ok(()) } else { Err(reasons) }
+    }
+
+    fn applied(&self, node: NodeId, group: GroupId) -> LogIndex {
+        if node != self.client.me().node_id {
+            return self.builds.applied(node, group).unwrap_or_default();
+        }
+        self.replicas
+            .get(group)
+            .map(|replica| replica.group().vitals().applied_index)
+            .unwrap_or_default()
+    }
+
+    /// Has the voters that remain without `node` call each other, and notes the results in `groups`.
+    async fn check_links(&self, node: NodeId, groups: &mut [Surveyed]) {
+        let mut partners: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
+        for group in groups.iter() {
+            let remaining = group.voters.iter().map(|voter| voter.id).filter(|id| *id != node);
+            for id in remaining.clone() {
+                partners.entry(id).or_default().extend(remaining.clone());
+            }
+        }
+        let calls = partners
+            .into_iter()
+            .map(|(id, others)| async move { (id, self.unreached(id, others).await) });
+        let answers: BTreeMap<_, _> = runtime::join_all(calls).await.into_iter().collect();
+        for voter in groups.iter_mut().flat_map(|group| &mut group.voters) {
+            match answers.get(&voter.id) {
+                Some(Some(unreached)) => voter.unreached.clone_from(unreached),
+                Some(None) => voter.is_down = true,
+                None => {}
+            }
+        }
+    }
+
+    /// Those of the `others` that `node` can't call. `None`: it does not answer.
+    async fn unreached(&self, node: NodeId, others: BTreeSet<NodeId>) -> Option<Vec<NodeId>> {
+        // Every node is a member of group 0.
+        let first = self.replicas.first().group();
+        let nodes = others.iter().copied().collect();
+        let canvass = Canvass { group: first.id.0, nodes, ..Canvass::default() };
+        let reached = if node == first.node_id() {
+            reach::reached(&self.client, first, &canvass).await
+        } else if let Some(reply) = reach::ask(&self.client, first, node, canvass).await.ok()? {
+            reply.reached
+        } else {
+            // A release before 0.10.0 can't be asked.
+            return Some(Vec::new());
+        };
+        Some(others.into_iter().filter(|other| !reached.contains(other)).collect())
     }
 
     /// Checks that every group has a majority without the data of `node`.
@@ -61,32 +131,37 @@ impl Placement {
     /// # Errors
     /// The groups that have none.
     pub async fn can_lose(&self, node: NodeId) -> Result<(), String> {
-        let rule = |group, voters: &Voters| {
-            let ready =
-                voters.iter().filter(|(id, problem)| **id != node && problem.is_none()).count();
+        let rule = |Surveyed { id: group, voters, .. }: &Surveyed| {
+            let is_ready = |voter: &&Voter| voter.id != node && voter.problem(&[]).is_none();
+            let ready = voters.iter().filter(is_ready).count();
             let why = format!(
                 "only {ready} of the {} voters of group {group} are up to date and answer",
                 voters.len()
             );
-            if ready > voters.len() / 2 { Ok(()) } else { Err([why].into()) }
+            if ready > voters.len() / 2 { Vec::new() } else { vec![why] }
         };
         let checked =
             self.check_groups_of(node, &self.replicas.first().group().members(), rule).await;
-        checked.map_err(|reasons| Vec::from_iter(reasons).join(" and "))
+        checked.map(drop).map_err(|reasons| Vec::from_iter(reasons).join(" and "))
     }
 
-    /// Applies `rule` to the groups in which `node` votes or is about to, until it holds or the others have had time to
-    /// catch up.
+    /// Applies `rule` to the groups in which `node` votes or is about to, until it has no objection or the others have
+    /// had time to catch up. Returns those groups.
     async fn check_groups_of(
         &self,
         node: NodeId,
         first: &Members,
-        rule: impl Fn(u32, &Voters) -> Result<(), BTreeSet<String>>,
-    ) -> Result<(), BTreeSet<String>> {
-        let (mut began, mut committed) = (None, BTreeMap::new());
+        rule: impl Fn(&Surveyed) -> Vec<String>,
+    ) -> Result<Vec<Surveyed>, BTreeSet<String>> {
+        let facts = PeerFacts::new(self.client.clone(), self.builds.clone());
+        let everyone = std::slice::from_ref(self.replicas.first().group());
+        let mut began = None;
+        let mut committed = BTreeMap::new();
         loop {
-            let (survey, map) =
-                (self.survey(|_| false).await, self.replicas.placement().unwrap_or_default());
+            // The members' last Hellos may be seconds old.
+            let (survey, ()) = futures::join!(self.survey(|_| false), facts.ask(everyone));
+            let map = self.replicas.placement().unwrap_or_default();
+            let mut groups = Vec::new();
             let mut reasons = BTreeSet::new();
             for group in 0..self.replicas.group_count() {
                 let placed = map.group(group);
@@ -107,38 +182,48 @@ impl Placement {
                 };
                 let committed = *committed.entry(group).or_insert(report.commit_index);
                 let voters = report.replicas.iter().filter(|replica| replica.voter);
-                let voters: Voters = voters
-                    .map(|voter| (voter.node_id, problem(voter, committed, (node, first), &survey)))
-                    .collect();
-                if arrives || voters.contains_key(&node) {
-                    reasons.extend(rule(group, &voters).err().into_iter().flatten());
+                let mut voters: Vec<Voter> =
+                    voters.map(|voter| self.voter(voter, committed, first, &survey)).collect();
+                // A node with a full disk is no better than the others, and has to stop for a larger one.
+                if survey.nodes.get(&node).is_none_or(|own| own.storage_full) {
+                    voters.iter_mut().for_each(|voter| voter.is_full = false);
+                }
+                if arrives || voters.iter().any(|voter| voter.id == node) {
+                    groups.push(Surveyed {
+                        id: GroupId(group),
+                        committed: LogIndex(committed),
+                        voters,
+                    });
                 }
             }
+            reasons.extend(groups.iter().flat_map(&rule));
             if reasons.is_empty() {
-                return Ok(());
+                return Ok(groups);
             } else if began.get_or_insert_with(runtime::now).elapsed() >= caught_up::WITHIN {
                 return Err(reasons);
             }
             runtime::sleep(CHECK_EVERY).await;
         }
     }
-}
 
-/// Why a voter can't stand in for `node`.
-fn problem(
-    voter: &ReplicaReport,
-    committed: u64,
-    (node, first): (NodeId, &Members),
-    survey: &Survey,
-) -> Option<&'static str> {
-    let Some(report) = survey.nodes.get(&voter.node_id).filter(|_| voter.answers) else {
-        return Some("does not answer");
-    };
-    if report.drained || first.nodes.get(&voter.node_id).is_some_and(|member| member.drained) {
-        Some("is drained")
-    } else if report.storage_full && !survey.nodes.get(&node).is_none_or(|own| own.storage_full) {
-        Some("has a full disk")
-    } else {
-        (voter.matched_index < committed).then_some("has not caught up")
+    fn voter(
+        &self,
+        replica: &ReplicaReport,
+        committed: u64,
+        first: &Members,
+        survey: &Survey,
+    ) -> Voter {
+        let id = replica.node_id;
+        let report = survey.nodes.get(&id);
+        Voter {
+            id,
+            is_down: report.is_none() || !replica.answers,
+            is_stalled: self.builds.disks.of(id).health == Health::Stalled,
+            is_drained: report.is_some_and(|report| report.drained)
+                || first.nodes.get(&id).is_some_and(|member| member.drained),
+            is_full: report.is_some_and(|report| report.storage_full),
+            is_behind: replica.matched_index < committed,
+            unreached: Vec::new(),
+        }
     }
 }

@@ -81,6 +81,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("Status", StatusRequest {}),
         row("Recent", admin::RecentRequest {}),
         row("Drain", admin::DrainRequest { end: true, ..Default::default() }),
+        row("DrainMember", admin::DrainMemberRequest::default()),
         row("RecordDrain", admin::RecordDrainRequest::default()),
         row("ReserveNodeId", admin::ReserveNodeIdRequest::default()),
         row("PreferLeaders", admin::PreferLeadersRequest::default()),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_client::ErrorKind;
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 use serde::Serialize;
 
@@ -20,19 +21,30 @@ struct Document {
 /// There is no such node, or it refuses.
 pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
-    let answers = nodes::ask_all(&client).await;
-    let found = answers
-        .iter()
-        .find(|answer| answer.status.as_ref().is_ok_and(|status| status.node_id == args.id));
-    let Some(node) = found else {
-        if answered(&answers).next().is_none() {
-            return Err(nodes::no_answer(&answers));
-        }
-        return Err(Failure::refused(format!("no node with the id {} answers", args.id))
-            .advise("quorate member list shows the nodes"));
-    };
+    let answers = nodes::ask_all_briefly(&client).await;
+    let up = nodes::answering(&client, &answers);
+    let Some(any) = up.first() else { return Err(nodes::no_answer(&answers)) };
     let time = if args.end { Duration::ZERO } else { args.time };
-    client.admin(&node.endpoint).drain(time, args.force).await?;
+    if let Some(node) = up.iter().find(|node| node.id == args.id) {
+        node.admin.drain(time, args.force).await?;
+    } else {
+        let unanswered = || {
+            Failure::refused(format!("no node with the id {} answers", args.id))
+                .advise("quorate member list shows the nodes")
+        };
+        let mut groups = answered(&answers).flat_map(|status| &status.groups);
+        if !groups.any(|group| group.voters.contains(&args.id) || group.learners.contains(&args.id))
+        {
+            return Err(unanswered());
+        }
+        // Its peers may still reach it.
+        match any.admin.drain_member(args.id, time, args.force).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                return Err(unanswered().because(Some(&error)));
+            }
+            drained => drained?,
+        }
+    }
     output.answer(&Document { node: args.id, drained: !args.end }, || match args.end {
         true => format!("node {} is back in service\n", args.id),
         false => format!(

@@ -250,17 +250,6 @@ impl Group {
             tokio::time::sleep(CHECK_EVERY).await;
         }
     }
-
-    /// Moves the leadership to `to`, or to a node that the leader chooses.
-    pub async fn hand_over(&self, to: Option<u64>) -> Result<(), Failure> {
-        let hand_over = async |leader: &Leader| {
-            if to != Some(leader.id) {
-                leader.admin.transfer_leader(self.number, to).await?;
-            }
-            Ok(())
-        };
-        self.ask_leader(hand_over).await
-    }
 }
 
 /// Whether another try may succeed, with another leader or when this one is ready.

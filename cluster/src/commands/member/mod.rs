@@ -7,6 +7,7 @@
 mod drain;
 mod goals;
 mod groups;
+mod lead;
 mod placed;
 mod remove;
 mod stepwise;
@@ -29,7 +30,7 @@ use serde::Serialize;
 use self::goals::Wanted;
 pub(super) use self::groups::{Group, Polled};
 use super::nodes;
-use crate::args::{AddArgs, LeadArgs, MemberCommand, ReplaceArgs};
+use crate::args::{AddArgs, MemberCommand, ReplaceArgs};
 
 /// Runs the command.
 ///
@@ -47,7 +48,7 @@ pub async fn run(command: &MemberCommand, global: &Global, output: Output) -> Re
         MemberCommand::Add(args) => add(args, global, output).await,
         MemberCommand::Remove(args) => remove::run(args, global, output).await,
         MemberCommand::Replace(args) => replace(args, global, output).await,
-        MemberCommand::Lead(args) => lead(args, global, output).await,
+        MemberCommand::Lead(args) => lead::run(args, global, output).await,
         MemberCommand::Drain(args) => drain::run(args, global, output).await,
     }
 }
@@ -248,47 +249,6 @@ async fn check_waiting(address: &str, global: &Global) -> Result<(), Failure> {
         "start the new node there first, with an empty data directory and the settings name and \
          join; or name another one: quorate member replace OLD NEW --peer ... --client ...",
     ))
-}
-
-async fn lead(args: &LeadArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let mut groups = groups(global, output).await?;
-    if let Some(only) = args.group {
-        let last = groups.len() - 1;
-        groups.retain(|group| group.number == only);
-        if groups.is_empty() {
-            return Err(Failure::usage(format!(
-                "there is no group {only}; the last one is {last}"
-            )));
-        }
-    }
-    if args.group.is_none() {
-        placed::keep_groups_of(args.id, &mut groups).await?;
-    }
-    for group in &groups {
-        group.hand_over(Some(args.id)).await?;
-    }
-    let answers = nodes::ask_all(&sdk::client(global)?).await;
-    if let Some(why) = why_leaders_may_move(args.id, &answers) {
-        output.note(why);
-    }
-    done(output, args.id, &groups, "now leads")
-}
-
-/// What may take the leaderships away from `node` again, although it stays healthy.
-fn why_leaders_may_move(node: u64, answers: &[nodes::NodeAnswer]) -> Option<&'static str> {
-    let zone = nodes::answered(answers).find(|status| status.node_id == node).map(|own| &own.zone);
-    // Only group 0 has the preferred zones.
-    let groups = nodes::answered(answers).flat_map(|status| &status.groups);
-    let members = groups.filter_map(|group| group.members.as_ref());
-    let preferred: Vec<&String> = members.flat_map(|members| &members.leaders_in).collect();
-    if !preferred.is_empty() && zone.is_some_and(|zone| !preferred.contains(&zone)) {
-        return Some(
-            "the node is outside the preferred zones, so it hands over to any voter there within \
-             seconds; quorate leaders shows the zones",
-        );
-    }
-    let is_balanced = nodes::placement(answers).is_some_and(|map| !map.paused);
-    is_balanced.then_some("balancing may move the leaders again; quorate placement pause stops it")
 }
 
 fn done(output: Output, node: u64, groups: &[Group], what: &str) -> Result<(), Failure> {

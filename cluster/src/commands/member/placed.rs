@@ -109,18 +109,3 @@ pub(super) async fn run(
         format!("node {node} {what}\n")
     })
 }
-
-/// With placement, keeps only the groups in which `node` votes.
-pub(super) async fn keep_groups_of(node: u64, groups: &mut Vec<Group>) -> Result<(), Failure> {
-    if groups[0].leader().await?.placement.is_none() {
-        return Ok(());
-    }
-    let placed = groups[0].placement().await?.groups;
-    groups.retain(|group| {
-        placed.get(group.number as usize).is_some_and(|placed| placed.voters.contains(&node))
-    });
-    match groups.is_empty() {
-        true => Err(Failure::refused(format!("node {node} is not a voter of any group"))),
-        false => Ok(()),
-    }
-}

@@ -9,7 +9,7 @@ mod placement_tests;
 mod services;
 mod table;
 
-use std::{io::IsTerminal, time::Duration};
+use std::io::IsTerminal;
 
 use document::Document;
 use quorate_client::{Client, GroupStatus, StatusResponse};
@@ -19,13 +19,13 @@ use quorate_kit::{
     output::Output,
     sdk, target,
 };
-use quorate_proto::{alarms::joined, v1::Role};
+use quorate_proto::{
+    alarms::{joined, unreached},
+    v1::Role,
+};
 
 use super::nodes::{self, NodeAnswer, answered};
 use crate::args::StatusArgs;
-
-/// A running node answers at once; the others must not delay the answer for long.
-const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Clears the terminal, including its scrollback.
 const CLEAR: &str = "\x1b[2J\x1b[3J\x1b[H";
@@ -35,7 +35,7 @@ const CLEAR: &str = "\x1b[2J\x1b[3J\x1b[H";
 /// # Errors
 /// Stdout can't be written to.
 pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
-    let client = sdk::client(global)?.with_timeout(global.timeout().min(NODE_TIMEOUT));
+    let client = sdk::client(global)?;
     let Some(interval) = args.watch else { return once(&client, args, output, "").await };
     let clear = std::io::stdout().is_terminal() && !output.is_json();
     loop {
@@ -50,7 +50,7 @@ async fn once(
     output: Output,
     before: &str,
 ) -> Result<Exit, Failure> {
-    let answers = nodes::ask_all(client).await;
+    let answers = nodes::ask_all_briefly(client).await;
     let problems = problems(&answers);
     output.answer_verbatim(&Document::of(&answers), || {
         let lines = problems.iter().map(|line| format!("! {line}\n"));
@@ -96,6 +96,7 @@ fn problems(answers: &[NodeAnswer]) -> Vec<String> {
             ));
         }
     }
+    lines.extend(up.iter().filter_map(|status| broken_links(status, answers)));
     let mut clusters: Vec<&[u8]> = up.iter().map(|s| &s.cluster_id[..]).collect();
     clusters.sort_unstable();
     clusters.dedup();
@@ -119,6 +120,20 @@ fn problems(answers: &[NodeAnswer]) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Names the nodes that have answered this command, but don't answer the node with this `status`.
+fn broken_links(status: &StatusResponse, answers: &[NodeAnswer]) -> Option<String> {
+    let others: Vec<String> =
+        unreached(status, answered(answers)).iter().map(u64::to_string).collect();
+    let noun = if others.len() == 1 { "node" } else { "nodes" };
+    (!others.is_empty()).then(|| {
+        format!(
+            "node {} can't reach {noun} {}: check the network and the firewalls between their peer ports",
+            status.node_id,
+            others.join(", ")
+        )
+    })
 }
 
 /// Whether `node` is a member of `group`, according to the group's leader: a removed node may not know.
@@ -219,6 +234,25 @@ mod tests {
         let damage = vec![DamageReport { group: Some(1), ..Default::default() }];
         node.status.as_mut().unwrap().scrub = Some(ScrubStatus { damage, ..Default::default() });
         assert_eq!(problems(&[node]), ["group 1 has no leader among the nodes that answered"]);
+    }
+
+    #[test]
+    fn a_broken_link_is_named_unless_its_far_end_has_just_started() {
+        let follower = [(Role::Follower, 1, 1)];
+        let mut answers = [up(1, &[(Role::Leader, 1, 1)]), up(2, &follower), up(3, &follower)];
+        let silent = quorate_proto::admin::v1::Alarm {
+            name: "node_down".to_owned(),
+            node_id: 3,
+            ..Default::default()
+        };
+        answers[1].status.as_mut().unwrap().alarms.push(silent);
+        let found = problems(&answers);
+        assert!(
+            found.len() == 1 && found[0].starts_with("node 2 can't reach node 3:"),
+            "{found:?}"
+        );
+        answers[2].status.as_mut().unwrap().uptime_ms = 500;
+        assert_eq!(problems(&answers), [""; 0]);
     }
 
     #[test]

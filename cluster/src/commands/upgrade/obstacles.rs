@@ -1,13 +1,16 @@
 //! Decides whether the nodes can be restarted one by one. A pure function of a status page.
 //!
-//! The rule is that of `quorate node drain`, for every node in turn: all other voters are up and have caught up.
+//! The rule is that of `quorate node drain`, in [`quorate_proto::stopping`]. Every node stops in turn, so none may have a problem.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
-use quorate_proto::groups::name_groups;
+use quorate_proto::{
+    groups::name_groups,
+    stopping::{Problem, Voter},
+};
 
 use super::page::{Node, Overview, Role};
 
@@ -54,6 +57,9 @@ pub enum Obstacle {
     DiskFull(Member),
     DiskStalled(Member),
     Behind(Member, Vec<u32>),
+    Drained(Member),
+    /// It can't call the node with this id.
+    Unreached(Member, u64),
     NoCluster,
     NoLeader(Vec<u32>),
     TooFewVoters(Vec<u32>),
@@ -70,6 +76,8 @@ impl Obstacle {
             Self::DiskFull(_) => "disk_full",
             Self::DiskStalled(_) => "disk_stalled",
             Self::Behind(..) => "replica_behind",
+            Self::Drained(_) => "node_drained",
+            Self::Unreached(..) => "node_unreached",
             Self::NoCluster => "no_cluster",
             Self::NoLeader(_) => "no_leader",
             Self::TooFewVoters(_) => "too_few_voters",
@@ -92,6 +100,10 @@ impl Obstacle {
             Self::DiskFull(_) => "Free disk space, or grow the disk.".to_owned(),
             Self::DiskStalled(_) => "Repair the disk, or replace the node.".to_owned(),
             Self::Behind(..) => "Wait until its /readyz answers 200.".to_owned(),
+            Self::Drained(node) => {
+                format!("Restart it, or end its drain: quorate node drain {} --end", node.id)
+            }
+            Self::Unreached(..) => "Repair the network between their peer ports.".to_owned(),
             Self::NoCluster => "Start all initial nodes.".to_owned(),
             Self::NoLeader(_) => "Bring a majority of the voters back.".to_owned(),
             Self::TooFewVoters(_) => {
@@ -117,6 +129,8 @@ impl fmt::Display for Obstacle {
             Self::Behind(node, groups) => {
                 write!(f, "{node} has not caught up in {}", name_groups(groups))
             }
+            Self::Drained(node) => write!(f, "{node} is drained, and may be stopped at any time"),
+            Self::Unreached(node, other) => write!(f, "{node} can't reach node {other}"),
             Self::NoCluster => write!(f, "a node is in no cluster yet"),
             Self::NoLeader(groups) => write!(f, "there is no leader in {}", name_groups(groups)),
             Self::TooFewVoters(groups) => {
@@ -172,7 +186,7 @@ pub fn find(page: &Overview, plan: Plan<'_>) -> Vec<Obstacle> {
         } else if has_alarm(page, node, "data_damaged") {
             obstacles.push(Obstacle::Damaged(Member::of(node)));
         } else if first != Some(node.id) {
-            obstacles.extend(of_node(page, node, &groups));
+            obstacles.extend(of_node(page, node, &groups, first));
         }
     }
 
@@ -217,6 +231,7 @@ fn of_node(
     page: &Overview,
     node: &Node,
     groups: &BTreeMap<u32, BTreeSet<u64>>,
+    first: Option<u64>,
 ) -> Option<Obstacle> {
     let is_behind = |group: &u32| {
         let replica = node.groups.iter().find(|replica| replica.group == *group);
@@ -225,19 +240,27 @@ fn of_node(
         })
     };
     let own_groups = groups.iter().filter(|(_, members)| members.contains(&node.id));
+    let partners = own_groups.clone().flat_map(|(_, members)| members).copied();
+    let partners: Vec<u64> = partners.filter(|id| Some(*id) != first).collect();
     let behind: Vec<u32> = own_groups.map(|(group, _)| *group).filter(is_behind).collect();
+    let voter = Voter {
+        id: node.id,
+        is_down: !node.answers,
+        is_stalled: has_alarm(page, node, "disk_stalled"),
+        is_drained: has_alarm(page, node, "drained"),
+        is_full: has_alarm(page, node, "disk_full"),
+        is_behind: !behind.is_empty(),
+        unreached: node.unreached.clone(),
+    };
     let member = Member::of(node);
-    if !node.answers {
-        Some(Obstacle::Down(member))
-    } else if has_alarm(page, node, "disk_stalled") {
-        Some(Obstacle::DiskStalled(member))
-    } else if has_alarm(page, node, "disk_full") {
-        Some(Obstacle::DiskFull(member))
-    } else if !behind.is_empty() {
-        Some(Obstacle::Behind(member, behind))
-    } else {
-        None
-    }
+    Some(match voter.problem(&partners)? {
+        Problem::Down => Obstacle::Down(member),
+        Problem::Stalled => Obstacle::DiskStalled(member),
+        Problem::Drained => Obstacle::Drained(member),
+        Problem::Full => Obstacle::DiskFull(member),
+        Problem::Behind => Obstacle::Behind(member, behind),
+        Problem::Unreached(other) => Obstacle::Unreached(member, other),
+    })
 }
 
 #[cfg(test)]
@@ -255,6 +278,7 @@ mod tests {
             id,
             client: format!("q-{}.q.svc:7101", id - 1),
             answers: true,
+            unreached: Vec::new(),
             groups: vec![replica(0, if id == 1 { Role::Leader } else { Role::Follower })],
         };
         Overview { nodes: (1..=count).map(node).collect(), placement: None, alarms: Vec::new() }
@@ -314,6 +338,9 @@ mod tests {
             let alarm = Alarm { name: name.to_owned(), node: Some(2) };
             assert_eq!(after(healthy(3), |page| page.alarms.push(alarm)), [name]);
         }
+        let drained = Alarm { name: "drained".to_owned(), node: Some(2) };
+        assert_eq!(after(healthy(3), |page| page.alarms.push(drained)), ["node_drained"]);
+        assert_eq!(after(healthy(3), |page| page.nodes[1].unreached.push(3)), ["node_unreached"]);
         assert_eq!(after(healthy(3), |page| page.nodes.clear()), ["no_cluster"]);
     }
 

@@ -34,7 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Several times the page of 99 nodes with 1,024 groups each.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
 
-/// The parts of the page that the check needs. Release 0.8.0 has all of them.
+/// The parts of the page that the check needs. Release 0.8.0 has all that have no default.
 #[derive(Debug, Deserialize)]
 pub struct Overview {
     /// All members.
@@ -49,6 +49,9 @@ pub struct Node {
     /// Its client address.
     pub client: String,
     pub answers: bool,
+    /// The nodes that run, but don't answer this one.
+    #[serde(default)]
+    pub unreached: Vec<u64>,
     pub groups: Vec<Replica>,
 }
 

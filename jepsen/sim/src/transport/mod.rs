@@ -133,6 +133,7 @@ fn kind(frame: &pb::ControlFrame) -> &'static str {
         Some(R::Service(_)) => "service",
         Some(R::ReadProbe(_)) => "probe",
         Some(R::Placement(_)) => "placement",
+        Some(R::Leadership(_)) => "leadership",
         None => "nothing",
     }
 }

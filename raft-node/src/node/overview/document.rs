@@ -6,7 +6,7 @@ use quorate_proto::{
     admin::v1::{
         DamageReport, GroupStatus, LeaderChange, PlacementMap, ScrubStatus, StatusResponse,
     },
-    alarms::NODE_DOWN,
+    alarms::{NODE_DOWN, unreached},
     groups,
     v1::Role,
 };
@@ -64,6 +64,8 @@ struct Node {
     id: NodeId,
     client: String,
     answers: bool,
+    /// The nodes that run, but don't answer this one.
+    unreached: Vec<NodeId>,
     zone: Option<String>,
     version: Option<String>,
     uptime_ms: Option<u64>,
@@ -173,7 +175,12 @@ fn statuses(answers: &[Answer]) -> impl Iterator<Item = (NodeId, &StatusResponse
     answers.iter().filter_map(|answer| Some((answer.id, answer.status.as_ref()?)))
 }
 
-fn node(answer: &Answer, map: Option<&PlacementMap>, committed: impl Fn(u32) -> u64) -> Node {
+fn node(
+    answer: &Answer,
+    all: &[Answer],
+    map: Option<&PlacementMap>,
+    committed: impl Fn(u32) -> u64,
+) -> Node {
     let (id, client) = (answer.id, answer.client.clone());
     let Some(status) = &answer.status else {
         let placed = map.and_then(|map| map.nodes.iter().find(|node| node.node_id == id));
@@ -186,6 +193,7 @@ fn node(answer: &Answer, map: Option<&PlacementMap>, committed: impl Fn(u32) -> 
         id,
         client,
         answers: true,
+        unreached: unreached(status, statuses(all).map(|(_, other)| other)),
         zone: Some(status.zone.clone()).filter(|zone| !zone.is_empty()),
         version: Some(status.version.clone()),
         uptime_ms: Some(status.uptime_ms),
@@ -279,7 +287,7 @@ impl Document {
             cluster: Uuid::from_bytes(cluster),
             node: node_id,
             verdict: verdict::summarize(now_ms, &standings, &missing, &alarms),
-            nodes: answers.iter().map(|answer| node(answer, map, committed)).collect(),
+            nodes: answers.iter().map(|answer| node(answer, answers, map, committed)).collect(),
             placement: map.map(|map| Placement::of(map, &groups)),
             leader_changes: changes
                 .update(recent.clone().flat_map(|recent| &recent.leader_changes)),

@@ -4,13 +4,11 @@
 //! when it stops applying entries. The watchdog here never touches the disk.
 //!
 //! - `detector`: when a node is stalled, and when it has recovered.
-//! - `successor`: which voter takes over.
 //! - `unwritable`: ends a node whose state can't be flushed.
 //!
 //! `raft::stall` answers the callers of a core that waits for the disk.
 
 mod detector;
-mod successor;
 mod unwritable;
 
 use std::{
@@ -25,6 +23,7 @@ pub(super) use self::unwritable::until_unwritable;
 use crate::{
     api::context::Context,
     disk::health::Health,
+    hand_over::{self, Cause},
     raft::{
         group::{Group, Role},
         log_storage::RaftLog,
@@ -56,10 +55,22 @@ pub(super) async fn watch(context: Weak<Context>, log: impl RaftLog) {
             group.set_stalled(is_stalled);
             if is_stalled && group.role() == Role::Leader && !planted::is("stalled_leader_stays") {
                 hand_overs.entry(group.id).or_insert_with(|| {
-                    runtime::spawn(successor::hand_over(context.clone(), group.clone(), can_vote))
+                    runtime::spawn(give_way(context.clone(), group.clone(), can_vote))
                 });
             }
         }
+    }
+}
+
+/// Makes one attempt. `can_vote`: this node's Raft log still completes its writes.
+async fn give_way(context: Arc<Context>, group: Group, can_vote: bool) {
+    let peers = context.peer_facts.client();
+    // A leader that stays at least serves reads.
+    if let Ok(successor) = hand_over::find(peers, &group, Cause::Unfit { can_vote }, None).await
+        && context.disk.builds.disks.is_stalled()
+        && let Err(why) = successor.take_over(peers, &group).await
+    {
+        tracing::debug!(group = group.id.0, "the hand-over has failed: {why}");
     }
 }
 

@@ -18,9 +18,11 @@ use super::{
 };
 use crate::{
     config::Config,
+    hand_over::{self, Cause},
     log_store::LogStore,
     member::ReplicaId,
     membership::identity::{replica_dir, replicas_on_disk},
+    peer::client::PeerClient,
     raft::{
         generations,
         group::{Group, Role},
@@ -31,8 +33,6 @@ use crate::{
 };
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
-
-const HAND_OVER: Duration = Duration::from_secs(2);
 
 /// Election timeouts that the other voters get to elect a leader among themselves.
 const HEAD_START: u32 = 3;
@@ -83,7 +83,9 @@ impl WithoutFirst<'_> {
 
     /// Keeps leaderships away, and makes backups of this disk outdated, as any node that votes does.
     async fn maintain(&self, others: &[Arc<Replica>]) -> Infallible {
-        let standing_back: Vec<_> = others.iter().cloned().map(stand_back).collect();
+        let peers = &self.base.parts.peer_client;
+        let standing_back: Vec<_> =
+            others.iter().map(|replica| stand_back(peers, replica)).collect();
         let renewing = async {
             loop {
                 runtime::sleep(neighbours::RENEW).await;
@@ -127,16 +129,16 @@ fn safe_to_start(found: &[ReplicaId], has_vote: impl Fn(&ReplicaId) -> bool) -> 
 
 /// Leaves the leadership to the others. If this replica has the longest log, only it can be elected,
 /// so it then leads until another voter has caught up.
-async fn stand_back(replica: Arc<Replica>) {
+async fn stand_back(peers: &PeerClient, replica: &Replica) {
     let group = replica.group();
     let began = runtime::now();
     loop {
         let silence = replica.contact.age().unwrap_or_else(|| began.elapsed());
         group.stand_for_election(silence > group.leader_lease() * HEAD_START);
         if group.role() == Role::Leader
-            && runtime::timeout(HAND_OVER, group.hand_over()).await.is_err()
+            && let Err(why) = hand_over::run(peers, group, Cause::Planned, None).await
         {
-            tracing::warn!(group = group.id.0, "no voter has taken the leadership over yet");
+            tracing::warn!(group = group.id.0, "no voter has taken the leadership over yet: {why}");
         }
         runtime::sleep(CHECK_EVERY).await;
     }

@@ -4,7 +4,7 @@
 //! `succession` replaces a leader whose process is gone.
 
 mod changes;
-mod hand_over;
+mod elections;
 mod placed;
 mod standing;
 mod succession;
@@ -41,7 +41,6 @@ use super::{
     types::{Completion, EntryData, TypeConfig},
 };
 use crate::{
-    disk::health::Disks,
     member::{Listed, NodeId},
     raft::tail_cache::TailCache,
 };
@@ -112,7 +111,6 @@ pub struct Group {
     /// The vote, the role, the leader and the members. Closes with the core.
     changes: watch::Receiver<changes::Metrics>,
     restraints: Arc<Mutex<timers::Restraints>>,
-    disks: Arc<Disks>,
     suspicion: Arc<Suspicion>,
 }
 
@@ -134,15 +132,8 @@ impl Group {
             leader_lease,
             changes,
             restraints: Arc::default(),
-            disks: Arc::default(),
             suspicion: Arc::new(Suspicion::new(leader_lease)),
         }
-    }
-
-    /// Keeps hand-overs away from the nodes whose `disks` are not well.
-    #[must_use]
-    pub fn knowing(self, disks: Arc<Disks>) -> Self {
-        Self { disks, ..self }
     }
 
     /// To be called at each check of the disk. A stalled replica that does not lead sends its
@@ -295,6 +286,7 @@ impl Group {
     }
 
     /// Asks the core to transfer its leadership to `to`. Has no effect if this node doesn't lead.
+    /// Checks nothing about `to`, which is the job of `crate::hand_over`.
     ///
     /// # Errors
     /// The core has stopped.

@@ -18,12 +18,16 @@ pub(super) struct Restraints {
 }
 
 /// Keeps this node from starting elections until it is dropped.
-pub(super) struct HandingOver<'a>(&'a Group);
+pub(crate) struct HandingOver<'a> {
+    group: &'a Group,
+    /// No other hand-over of the group was in progress.
+    pub is_first: bool,
+}
 
 impl Drop for HandingOver<'_> {
     fn drop(&mut self) {
-        self.0.restraints.lock().hand_overs -= 1;
-        self.0.switch_elections();
+        self.group.restraints.lock().hand_overs -= 1;
+        self.group.switch_elections();
     }
 }
 
@@ -65,10 +69,13 @@ impl Group {
 
     /// A leader whose transfer takes longer than an election timeout stands for election again. That is wrong while
     /// the caller keeps trying to hand the group over, because this node may be about to stop.
-    pub(super) fn handing_over(&self) -> HandingOver<'_> {
-        self.restraints.lock().hand_overs += 1;
+    pub(crate) fn handing_over(&self) -> HandingOver<'_> {
+        let mut restraints = self.restraints.lock();
+        let is_first = restraints.hand_overs == 0;
+        restraints.hand_overs += 1;
+        drop(restraints);
         self.switch_elections();
-        HandingOver(self)
+        HandingOver { group: self, is_first }
     }
 
     /// Whether nothing keeps this node from starting elections.
