@@ -51,6 +51,16 @@ groups:
             Prometheus. `quorate status` names the groups and their nodes. See
             docs/operating/scaling.md#when-something-fails.
 
+      - alert: QuorateCannotServe
+        expr: max by (cluster, name) (quorate_alarm{name=~"commits_stalled|node_unfit"}) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: A leader commits nothing, or a node is unfit to lead
+          description: >-
+            `quorate status` names the node and its fault. See
+            docs/reference/nodes.md#a-leader-that-cant-serve.
+
       - alert: QuorateDiskStalled
         expr: max by (cluster, instance) (quorate_alarm{name="disk_stalled"}) == 1
         for: 1m

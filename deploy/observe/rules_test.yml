@@ -174,6 +174,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateGroupsDown",alertstate="firing",cluster="one",severity="page"}', value: 1}
 
+  - name: a node is unfit to lead, and commits have resumed
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="node_unfit"}', values: '1x10'}
+      - {series: 'quorate_alarm{cluster="one",instance="b",name="commits_stalled"}', values: '1 0x9'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateCannotServe",alertstate="firing",cluster="one",name="node_unfit",severity="page"}', value: 1}
+
   - name: one disk hangs, and another has recovered
     interval: 15s
     input_series:

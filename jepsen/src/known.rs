@@ -28,27 +28,9 @@ pub struct UnderFaults {
     pub findings: &'static [&'static str],
 }
 
-/// A group doesn't serve, and nothing reports that.
-const SILENT_OUTAGE: &[&str] = &["no-progress", "no-alarm", "status-silent"];
-
 const STALL: &[&str] = &["bystander-stalled", "no-progress"];
 
 pub const UNDER_FAULTS: &[UnderFaults] = &[
-    UnderFaults {
-        what: "a leader that serves nobody keeps leading",
-        faults: &[Kind::WrongMtu, Kind::ClientPort, Kind::ExpiringCertificate],
-        findings: SILENT_OUTAGE,
-    },
-    UnderFaults {
-        what: "answers to heartbeats don't count if they are late",
-        faults: &[Kind::RoundTrip],
-        findings: SILENT_OUTAGE,
-    },
-    UnderFaults {
-        what: "a node that can't reach a leader reports that there is none",
-        faults: &[Kind::FollowersApart, Kind::KilledCommand],
-        findings: &["false-alarm"],
-    },
     UnderFaults {
         what: "reads of the disk hold up other tenants",
         faults: &[Kind::ColdReplay, Kind::ColdRows],

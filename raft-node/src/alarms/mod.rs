@@ -9,6 +9,7 @@
 //! - `placement`: zones that are down, and groups that lack voters.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
+//! - `service`: nodes that are unfit to lead, and leaders that commit nothing.
 //! - `silent`: which nodes don't answer this one.
 //!
 //! A node reports only what it sees itself. To show the whole cluster, `node::overview` and
@@ -22,6 +23,7 @@ pub mod leaders;
 pub mod links;
 pub mod placement;
 pub mod rules;
+mod service;
 pub mod silent;
 
 use std::{
@@ -38,7 +40,7 @@ use quorate_state_machine::{
 };
 
 use self::{
-    alarm::Alarm,
+    alarm::{Alarm, AlarmKind},
     history::{History, Totals},
     leaders::{LeaderChange, Leaders},
     links::{Link, Unproven},
@@ -49,6 +51,7 @@ use self::{
 use crate::{
     clock::{AgreedClock, Clock},
     disk::{health::Disks, reserve::Reserve, volume::Volume},
+    fitness::Fitness,
     log_store::LogStore,
     membership::caught_up,
     observe::Metrics,
@@ -92,6 +95,7 @@ pub struct Sources {
     pub data_dir: std::path::PathBuf,
     pub reserve: Arc<Reserve>,
     pub disks: Arc<Disks>,
+    pub fitness: Arc<Fitness>,
     /// Provides all timestamps here.
     pub clock: Arc<AgreedClock>,
     /// How long this node's certificate is still valid; `None` without one.
@@ -186,7 +190,9 @@ impl Monitor {
         let me = self.sources.first.node_id();
         let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
+        let service = self.service(committed);
         let facts = Facts {
+            service,
             groups: (self.sources.groups)()
                 .iter()
                 .map(|watched| {
@@ -228,6 +234,24 @@ impl Monitor {
             link_trouble: self.unproven.lock().alarm(&links, me, runtime::now()),
         };
         alarms.update(now_ms, facts.evaluate());
+    }
+
+    /// `committed`: the groups' commit indexes at the previous check.
+    fn service(&self, committed: &BTreeMap<GroupId, LogIndex>) -> Vec<(About, String)> {
+        let reports = self.sources.fitness.reports(self.sources.first.node_id());
+        let is_faultless = reports.are_faultless();
+        let mut found = Vec::new();
+        for Watched { group, .. } in (self.sources.groups)() {
+            if !is_faultless {
+                found.extend(service::unfit(&reports, &group.vitals().voters));
+            }
+            if group.role() == Role::Leader
+                && let Some(committed) = committed.get(&group.id)
+            {
+                found.extend(service::stalled_commits(group.id, &group.vitals(), *committed));
+            }
+        }
+        found
     }
 
     fn group(&self, Watched { group, contact }: &Watched, committed: LogIndex) -> GroupFacts {
@@ -275,7 +299,12 @@ impl Monitor {
     /// The alarms that this node sees, the critical ones first.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
-        self.state.lock().0.current()
+        let mut alarms = self.state.lock().0.current();
+        // This node may be cut off from the leader, or may have left the group without knowing it.
+        let is_led = |group| self.sources.fitness.is_led_elsewhere(group);
+        alarms
+            .retain(|alarm| alarm.kind != AlarmKind::NoLeader || !alarm.group.is_some_and(is_led));
+        alarms
     }
 
     /// This node's links to other sites, as they are now.

@@ -77,6 +77,8 @@ pub struct Facts {
     pub skipping_links: Option<String>,
     /// The alarms about damaged data.
     pub damage: Vec<(About, String)>,
+    /// The alarms about unfit nodes and stalled commits.
+    pub service: Vec<(About, String)>,
     /// The alarms about wrong clocks.
     pub clocks: Vec<(About, String)>,
 }
@@ -191,7 +193,7 @@ impl Facts {
             found.push((here(AlarmKind::SlowDisk), text));
         }
         found.extend(credentials::alarms(&self.credentials).map(|(kind, text)| (here(kind), text)));
-        found.extend(self.damage.iter().chain(&self.clocks).cloned());
+        found.extend(self.damage.iter().chain(&self.clocks).chain(&self.service).cloned());
         found.extend(self.link_trouble.clone().map(|text| (here(AlarmKind::LinkBehind), text)));
         found.extend(self.skipping_links.clone().map(|text| (here(AlarmKind::LinkSkipped), text)));
         found.extend(self.partial_links.clone().map(|text| (here(AlarmKind::LinkPartial), text)));

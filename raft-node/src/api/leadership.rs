@@ -34,7 +34,12 @@ fn declines(context: &Context, group: &Group) -> Option<String> {
     if context.stop.is_cancelled() || group.vitals().stopped.is_some() {
         return Some("is shutting down".to_owned());
     }
-    (!context.disk.builds.disks.own().accepts_hand_over()).then(|| reach::STALLED_LATELY.to_owned())
+    let builds = &context.disk.builds;
+    if !builds.disks.own().accepts_hand_over() {
+        return Some(reach::STALLED_LATELY.to_owned());
+    }
+    let unfit = builds.fitness.own_verdict(context.node_id, &group.vitals().voters)?;
+    Some(format!("is unfit to lead, because {}", unfit.fault))
 }
 
 async fn canvass(context: &Context, request: &Canvass) -> LeadershipReply {

@@ -104,6 +104,7 @@ impl Acceptor {
         // Otherwise the error only means that this client disconnected before it was accepted.
         if !matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) {
             self.report.failed(error);
+            self.security.note_turned_away();
             runtime::sleep(OUT_OF_RESOURCES).await;
         }
     }
@@ -114,6 +115,7 @@ impl Acceptor {
         if let Ok(place) = places.clone().try_acquire_owned() {
             return Some(place);
         }
+        self.security.note_turned_away();
         while let Some(oldest) = self.idle.pop_front() {
             if oldest.try_send(()).is_err() {
                 continue;

@@ -60,6 +60,7 @@ pub struct PortSecurity {
     pub plaintext: bool,
     handshakes: Arc<Semaphore>,
     failed: Arc<AtomicU64>,
+    turned_away: Arc<AtomicU64>,
     expired: Arc<Mutex<Vec<ClientCertificate>>>,
 }
 
@@ -90,6 +91,7 @@ impl PortSecurity {
             plaintext,
             handshakes: Arc::new(Semaphore::new(HANDSHAKES)),
             failed: Arc::default(),
+            turned_away: Arc::default(),
             expired: Arc::default(),
         }
     }
@@ -98,6 +100,16 @@ impl PortSecurity {
     #[must_use]
     pub fn failed_handshakes(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
+    }
+
+    /// Connections for which the port had no capacity.
+    #[must_use]
+    pub fn turned_away(&self) -> u64 {
+        self.turned_away.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_turned_away(&self) {
+        self.turned_away.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The certificates whose handshakes have failed since the last call, because they have expired.
@@ -254,6 +266,7 @@ impl SecuredConnection {
         };
         let Ok(permit) = self.security.handshakes.clone().try_acquire_owned() else {
             self.report.closed(What::Handshake, self.from);
+            self.security.note_turned_away();
             return Err(refused("too many unfinished handshakes"));
         };
         let protocol = match self.protocol {

@@ -71,6 +71,12 @@ impl Fitness {
         Reports(reports)
     }
 
+    /// Judges this node, `me`, as the leader of a group with these voters.
+    #[must_use]
+    pub fn own_verdict(&self, me: NodeId, voters: &[NodeId]) -> Option<Unfit> {
+        self.reports(me).verdict(me, voters)
+    }
+
     /// Whether a peer leads this group, or is in touch with a node that does.
     #[must_use]
     pub fn is_led_elsewhere(&self, group: GroupId) -> bool {

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Fatal, dead_leaders,
     groups::{Groups, Parts},
-    stalled,
+    service,
 };
 use crate::{
     api::{
@@ -350,7 +350,7 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
     if salvaged.is_none() {
         runtime::spawn(super::clocks::compare(Arc::downgrade(&context)));
         let log = (parts.log_of)(FIRST);
-        parts.consensus.spawn_watchdog(stalled::watch(Arc::downgrade(&context), log));
+        parts.consensus.spawn_watchdog(service::watch(Arc::downgrade(&context), log));
     }
     let groups = Arc::new(Groups::new(parts, context.clone()));
     if salvaged.is_none() {

@@ -65,8 +65,10 @@ async fn investigate(client: Arc<PeerClient>, hang_up: HangUp, address: String) 
 /// The voters that may succeed `leader`, in the order of their turns. `zones`: the best first.
 fn candidates(context: &Context, group: &Group, leader: NodeId, zones: &[String]) -> Vec<NodeId> {
     let disk = &context.disk;
-    let is_unfit = disk.reserve.is_full() || !disk.builds.disks.own().accepts_hand_over();
     let mut voters = group.vitals().voters;
+    let is_unfit = disk.reserve.is_full()
+        || !disk.builds.disks.own().accepts_hand_over()
+        || disk.builds.fitness.own_verdict(context.node_id, &voters).is_some();
     // An unfit node also waits for the leader's unused turn, which puts it after the last turn in
     // the others' order.
     voters.retain(|voter| *voter != leader || is_unfit);

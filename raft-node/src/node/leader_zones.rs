@@ -35,7 +35,7 @@ struct Voter {
     zone: String,
     /// It answers, and has nearly everything.
     is_there: bool,
-    /// It is not drained, and its disk has space and has not stalled recently.
+    /// It is neither drained nor unfit, and its disk has space and has not stalled recently.
     may_lead: bool,
 }
 
@@ -132,6 +132,8 @@ fn better(
 fn voters(context: &Context, members: &Members, leading: Leading) -> Vec<Voter> {
     let builds = &context.disk.builds;
     let voters = members.nodes.iter().filter(|(_, member)| member.voter);
+    let ids: Vec<NodeId> = voters.clone().map(|(node, _)| *node).collect();
+    let reports = builds.fitness.reports(leading.me);
     let voter = |(node, member): (&NodeId, &Member)| Voter {
         node: *node,
         zone: context.zone_of(*node),
@@ -140,6 +142,7 @@ fn voters(context: &Context, members: &Members, leading: Leading) -> Vec<Voter> 
                 && builds.disks.of(*node).health != Health::Stalled),
         may_lead: builds.of(*node).is_some_and(|build| !build.drained)
             && !builds.is_full(*node)
+            && reports.verdict(*node, &ids).is_none()
             && builds.disks.of(*node).health.accepts_hand_over(),
     };
     voters.map(voter).collect()

@@ -15,7 +15,8 @@
 //! - `other_nodes`: calls their services for operators.
 //! - `overview`: collects the state of all nodes, for the status page.
 //! - `serve`: the listeners.
-//! - `stalled`: detects a disk that hangs, and hands the node's groups over.
+//! - `service`: checks whether the node is fit to lead, and hands its groups over if not.
+//! - `stalled`: detects a disk that hangs.
 //! - `log_space`: tells the Raft log and the reserve about each other.
 //! - `stop`: the shutdown: refuse, drain, hand leaderships over, stop the cores, flush, close.
 //! - `systemd`: reports the start and the stop, and feeds the watchdog.
@@ -41,6 +42,7 @@ pub mod rebuild;
 mod running_node;
 pub mod salvage;
 mod serve;
+mod service;
 mod shares;
 mod stalled;
 mod stop;
@@ -135,6 +137,13 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     let neighbours = runtime::spawn(parts.neighbours().run());
     let leaders =
         runtime::spawn(leader_zones::run(parts.context.clone(), parts.peer_client.clone()));
+    let checks = service::Checks::new(
+        parts.context.clone(),
+        parts.peer_client.clone(),
+        parts.security.clone(),
+        edge.clone(),
+    );
+    runtime::spawn(checks.run());
     let repairs = damage::start(&parts, &edge);
     let ended = tokio::select! {
         signal = signals.first() => signal.map_err(no_signals),

@@ -277,6 +277,7 @@ fn watch(
         data_dir: config.data_dir.clone(),
         reserve: context.disk.reserve.clone(),
         disks: context.disk.builds.disks.clone(),
+        fitness: context.disk.builds.fitness.clone(),
         clock: context.clock.clone(),
         refused_files: Box::new({
             let security = security.clone();

@@ -379,11 +379,16 @@ impl<'a> Controller<'a> {
         members: &Members,
         survey: &Survey,
     ) -> Vec<(NodeId, MoveStep)> {
+        let me = self.placement.replicas.first().group().node_id();
+        let reports = self.placement.builds.fitness.reports(me);
         let step = |(group, to): (u32, NodeId)| {
             let (leader, report) = survey.groups.get(&group)?;
             let committed = self.committed.get(&group)?;
             let next = report.replicas.iter().find(|replica| replica.node_id == to)?;
-            (next.answers && next.matched_index >= *committed)
+            let voters = report.replicas.iter().filter(|replica| replica.voter);
+            let voters: Vec<NodeId> = voters.map(|replica| replica.node_id).collect();
+            let is_fit = reports.verdict(to, &voters).is_none();
+            (is_fit && next.answers && next.matched_index >= *committed)
                 .then(|| (*leader, MoveStep { group, hand_over_to: to, ..MoveStep::default() }))
         };
         cluster.hand_overs(&members.leaders_in).into_iter().filter_map(step).collect()

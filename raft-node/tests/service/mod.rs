@@ -56,6 +56,7 @@ mod tails;
 mod threads;
 mod tls;
 mod truth;
+mod unfit_leaders;
 mod unread;
 mod upgrade;
 mod watched;

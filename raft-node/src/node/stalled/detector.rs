@@ -9,7 +9,7 @@ use quorate_state_machine::types::GroupId;
 use crate::disk::{activity::Operation, health::Health};
 
 const CHECKS_PER_S: u32 = 4;
-pub(super) const CHECK_EVERY: Duration = Duration::from_millis(1000 / CHECKS_PER_S as u64);
+pub(in crate::node) const CHECK_EVERY: Duration = Duration::from_millis(1000 / CHECKS_PER_S as u64);
 
 /// When disks hang together, all are suspect before the first one is stalled.
 const SUSPECT_CHECKS: u32 = CHECKS_PER_S;
@@ -17,7 +17,7 @@ const STALLED_CHECKS: u32 = 3 * CHECKS_PER_S;
 const RECOVERY_CHECKS: u32 = 60 * CHECKS_PER_S;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Worker {
+pub(in crate::node) enum Worker {
     Log,
     Apply(GroupId),
 }
@@ -29,13 +29,16 @@ struct Seen {
 }
 
 #[derive(Default)]
-pub(super) struct Detector {
+pub(in crate::node) struct Detector {
     seen: BTreeMap<Worker, Seen>,
     checks_until_recovered: u32,
 }
 
 impl Detector {
-    pub(super) fn check(&mut self, busy: impl IntoIterator<Item = (Worker, Operation)>) -> Health {
+    pub(in crate::node) fn check(
+        &mut self,
+        busy: impl IntoIterator<Item = (Worker, Operation)>,
+    ) -> Health {
         let before = std::mem::take(&mut self.seen);
         for (worker, operation) in busy {
             let same = before.get(&worker).filter(|seen| seen.operation == operation);
@@ -57,7 +60,7 @@ impl Detector {
     }
 
     /// Whether this worker stalls the node.
-    pub(super) fn is_stuck(&self, worker: Worker) -> bool {
+    pub(in crate::node) fn is_stuck(&self, worker: Worker) -> bool {
         self.seen.get(&worker).is_some_and(|seen| seen.checks >= STALLED_CHECKS)
     }
 }
