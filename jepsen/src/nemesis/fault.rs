@@ -155,6 +155,8 @@ pub enum Fault {
     HungDisk,
     /// A bit of a stored record is flipped while its node runs. The cluster has to repair it.
     RottenByte { target: Target },
+    /// Damages one batch on all replicas.
+    LostBatch,
     /// Files disappear under running nodes. Each has to put them back, and is then killed and restarted.
     LostFile { target: Target, files: Files },
     /// A bit of an archived record is flipped. The archiver has to replace its chain.
@@ -257,6 +259,7 @@ impl Fault {
             Self::ArchiveRot => Kind::ArchiveRot,
             Self::RefuseCommits => Kind::RefuseCommits,
             Self::HungDisk => Kind::HungDisk,
+            Self::LostBatch => Kind::LostBatch,
             Self::RottenByte { .. } => Kind::RottenByte,
             Self::LostFile { .. } => Kind::LostFile,
             Self::Kill { .. } => Kind::Kill,
@@ -341,6 +344,7 @@ impl Kind {
             Self::SlowDisk | Self::StallDisk | Self::HungDisk => &[Need::FaultyDisks],
             Self::DiskFull | Self::SyncError | Self::QuickRestart => &[Need::FaultyDisks],
             Self::BitFlip | Self::BitRot | Self::RottenByte | Self::LostFile => &[Need::Files],
+            Self::LostBatch => &[Need::Groups, Need::Files],
             Self::ArchiveRot | Self::RefuseCommits => &[Need::Service(Service::Archiver)],
             Self::PowerAll => &[Need::Power],
             Self::ExpiringCertificate => &[Need::Secured],
@@ -468,6 +472,8 @@ named! {
         HungDisk = "hung-disk",
         /// Flips a bit of a stored record under a running node, which must repair it.
         RottenByte = "rotten-byte",
+        /// Damages one batch on all replicas, and gives it up. All other records must stay.
+        LostBatch = "lost-batch",
         /// Deletes files of one running node or of all, which must put them back.
         LostFile = "lost-file",
         /// Flips a bit in an archive, which must be reported and replaced by a new full copy.

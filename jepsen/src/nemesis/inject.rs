@@ -9,7 +9,7 @@ use super::{
     archives, clocks, cold, consensus, credentials, disks,
     fault::{Fault, Kind},
     half_alive::{self, commands, damage, network, stderr},
-    links,
+    links, lost_batch,
     lost_files::{self, Files},
     members, neighbours, processes, rot,
     rotten_byte::{self, Place},
@@ -111,6 +111,7 @@ impl Fault {
             Kind::ArchiveRot => Self::ArchiveRot,
             Kind::RefuseCommits => Self::RefuseCommits,
             Kind::HungDisk => Self::HungDisk,
+            Kind::LostBatch => Self::LostBatch,
             Kind::RottenByte => Self::RottenByte { target: one },
             Kind::LostFile => Self::LostFile {
                 target: *seed.pick(&[one, Target::All]),
@@ -225,6 +226,7 @@ impl Fault {
             Self::BitRot { target } if strike.is_only_group() => rot::rot(strike, target).await,
             // Among several groups and sites, the clients' records may all be elsewhere.
             Self::BitRot { target } => rotten_byte::rot(strike, target, Place::Table).await,
+            Self::LostBatch => lost_batch::lose(strike).await,
             Self::RottenByte { target } => rotten_byte::rot(strike, target, Place::Segment).await,
             Self::LostFile { target, files } => lost_files::delete(strike, target, files).await,
             Self::Member { change, meanwhile, after_ms } => {

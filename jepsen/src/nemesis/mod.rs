@@ -15,6 +15,7 @@ pub mod fault;
 pub mod half_alive;
 pub mod inject;
 mod links;
+mod lost_batch;
 pub mod lost_files;
 mod member_commands;
 pub mod members;

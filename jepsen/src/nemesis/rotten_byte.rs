@@ -69,7 +69,7 @@ pub(super) async fn rot(strike: &mut Strike<'_>, target: Target, place: Place) -
     Ok(Effect::new(is_noticed.into(), &format!("of {} damaged files, noticed", copies.len())))
 }
 
-async fn read(node: &Client, log: &str) -> Result<Vec<Vec<u8>>> {
+pub(super) async fn read(node: &Client, log: &str) -> Result<Vec<Vec<u8>>> {
     let reader = node.read(log).consistency(Consistency::linearizable()).open().await?;
     Ok(reader.collect().await?.iter().map(|read| read.record.value.to_vec()).collect())
 }

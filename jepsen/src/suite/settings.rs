@@ -58,7 +58,7 @@ pub(super) fn topology(plan: &Plan) -> Topology {
         // Groups share a thread, as they do wherever there are more groups than cores.
         topology.set.push("raft.threads=1".to_owned());
     }
-    if plan.schedule.kinds().contains(&Kind::RottenByte) {
+    if plan.schedule.kinds().iter().any(|kind| matches!(kind, Kind::RottenByte | Kind::LostBatch)) {
         // Otherwise a read would not reach the damaged file.
         topology.set.insert(0, "reads.cache_mb=0".to_owned());
     }
