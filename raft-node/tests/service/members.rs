@@ -67,20 +67,6 @@ async fn each_node_logs_each_change_of_leader_once() {
     }
 }
 
-#[tokio::test]
-async fn a_leader_that_is_elected_again_reports_its_failed_handover() {
-    let mut cluster = Cluster::start(3, "").await;
-    let down = (cluster.leader().await + 1) % 3;
-    cluster.kill(down);
-    // Either of the other two may win each election.
-    until("a leader succeeds itself", async || {
-        let request = TransferLeaderRequest { group: 0, to: down as u64 + 1 };
-        let answer = cluster.admin(cluster.leader().await).transfer_leader(request).await;
-        answer.is_err_and(|refusal| refusal.message().contains("did not win its election"))
-    })
-    .await;
-}
-
 /// The others have never reached this member since they started. So each attempt fails before
 /// its first request.
 #[tokio::test]

@@ -23,6 +23,7 @@ mod forwarding;
 mod full_disk;
 mod fuzz;
 mod goals;
+mod hand_over;
 mod health;
 mod heavy_requests;
 mod hung_disk;

@@ -3,18 +3,20 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use quorate_jepsen_core::seed::Seed;
+use quorate_jepsen_core::{ids::Node, seed::Seed};
 use serde::{Deserialize, Serialize};
 
 use super::mostly_leader;
 use crate::{
+    finding::Finding,
     nemesis::{
         fault::Fault,
         links::{apply, around, between, cut},
-        strike::{Effect, Strike},
+        strike::{Effect, JUDGED, Strike},
         target::Target,
     },
     world::{
+        cluster::View,
         network::{Caller, Condition, Gate, Traffic},
         rack::Port,
         topology::Topology,
@@ -23,6 +25,9 @@ use crate::{
 
 /// Long enough for leases to expire, so that leaders have to regain them over the longer route.
 const REROUTING: Duration = Duration::from_millis(1_500);
+
+/// Below this format level, a node may run a release that tests no links before a drain.
+const TESTS_LINKS_FROM_LEVEL: u32 = 15;
 
 /// How a port is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +116,37 @@ pub async fn separate_followers(
     let other = followers[(first + 1) % followers.len()];
     strike.site.machine(one).set_impaired(true);
     strike.trace.hit = vec![one, other];
-    cut(strike, &around(&[one], &[other]), gate).await
+    let links = around(&[one], &[other]);
+    if strike.length >= JUDGED && !strike.is_during_operation {
+        strike.world.rack.network()?.set(&links, &Condition { calls: gate, ..Condition::default() })?;
+        strike.begin();
+        check_drain_is_refused(strike, leader, [one, other]).await?;
+    }
+    cut(strike, &links, gate).await
+}
+
+/// A voter is not safe to stop while two other voters are `apart`.
+async fn check_drain_is_refused(strike: &Strike<'_>, node: Node, apart: [Node; 2]) -> Result<()> {
+    let is_needed = |view: &View| {
+        let voters = view.voters(strike.group);
+        let tests_links = view.newest(0).is_some_and(|first| first.level >= TESTS_LINKS_FROM_LEVEL);
+        tests_links && voters.contains(&node) && apart.iter().all(|end| voters.contains(end))
+    };
+    let site = &strike.site;
+    if !is_needed(&site.view().await) {
+        return Ok(());
+    }
+    let drain = format!("node drain {}", site.id(node).await?);
+    if site.run(&drain).await.is_err() {
+        return Ok(());
+    }
+    // Placement may have moved one of the three meanwhile.
+    if is_needed(&site.view().await) {
+        let [one, other] = apart;
+        let what = format!("n{node} was drained, although n{one} and n{other} can't reach each other");
+        strike.world.recorder.found(&Finding { name: "drained-but-needed", what });
+    }
+    site.run(&format!("{drain} --end")).await.map(drop)
 }
 
 /// A route fails, and a longer one takes over. From then on no node counts as impaired: the cluster
