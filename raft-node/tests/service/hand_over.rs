@@ -10,7 +10,9 @@ use quorate_local::{
     until,
 };
 use quorate_proto::{
-    admin::v1::{DrainMemberRequest, DrainRequest, RecentRequest, StatusRequest, TransferLeaderRequest},
+    admin::v1::{
+        DrainMemberRequest, DrainRequest, RecentRequest, StatusRequest, TransferLeaderRequest,
+    },
     raft::v1::{TransferLeader, Vote},
     v1::{Effect, ErrorKind},
 };
@@ -150,7 +152,9 @@ async fn requests_are_passed_on_without_the_client_ports_of_other_nodes() {
     assert_eq!(cluster.leader().await, target);
 
     let request = DrainMemberRequest { node_id: id(target), drain: None };
-    until(TIMEOUT, async || cluster.admin(asked).drain_member(request).await).await.expect("a drain");
+    until(TIMEOUT, async || cluster.admin(asked).drain_member(request).await)
+        .await
+        .expect("a drain");
     assert_ne!(cluster.leader().await, target);
     let second = DrainMemberRequest { node_id: id(old), drain: None };
     let is_refused = async || {

@@ -118,7 +118,11 @@ pub async fn separate_followers(
     strike.trace.hit = vec![one, other];
     let links = around(&[one], &[other]);
     if strike.length >= JUDGED && !strike.is_during_operation {
-        strike.world.rack.network()?.set(&links, &Condition { calls: gate, ..Condition::default() })?;
+        strike
+            .world
+            .rack
+            .network()?
+            .set(&links, &Condition { calls: gate, ..Condition::default() })?;
         strike.begin();
         check_drain_is_refused(strike, leader, [one, other]).await?;
     }
@@ -143,7 +147,8 @@ async fn check_drain_is_refused(strike: &Strike<'_>, node: Node, apart: [Node; 2
     // Placement may have moved one of the three meanwhile.
     if is_needed(&site.view().await) {
         let [one, other] = apart;
-        let what = format!("n{node} was drained, although n{one} and n{other} can't reach each other");
+        let what =
+            format!("n{node} was drained, although n{one} and n{other} can't reach each other");
         strike.world.recorder.found(&Finding { name: "drained-but-needed", what });
     }
     site.run(&format!("{drain} --end")).await.map(drop)
