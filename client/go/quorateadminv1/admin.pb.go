@@ -314,6 +314,65 @@ func (MoveReason) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
+type MemberGoal_Kind int32
+
+const (
+	MemberGoal_KIND_UNSPECIFIED MemberGoal_Kind = 0
+	// The node becomes a voter in every group.
+	MemberGoal_KIND_VOTE MemberGoal_Kind = 1
+	// The node becomes a learner in every group.
+	MemberGoal_KIND_READ MemberGoal_Kind = 2
+	// The node leaves every group.
+	MemberGoal_KIND_LEAVE MemberGoal_Kind = 3
+	// The cluster has stopped working on the node's goal.
+	MemberGoal_KIND_WITHDRAWN MemberGoal_Kind = 4
+)
+
+// Enum value maps for MemberGoal_Kind.
+var (
+	MemberGoal_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_VOTE",
+		2: "KIND_READ",
+		3: "KIND_LEAVE",
+		4: "KIND_WITHDRAWN",
+	}
+	MemberGoal_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"KIND_VOTE":        1,
+		"KIND_READ":        2,
+		"KIND_LEAVE":       3,
+		"KIND_WITHDRAWN":   4,
+	}
+)
+
+func (x MemberGoal_Kind) Enum() *MemberGoal_Kind {
+	p := new(MemberGoal_Kind)
+	*p = x
+	return p
+}
+
+func (x MemberGoal_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MemberGoal_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_admin_v1_admin_proto_enumTypes[5].Descriptor()
+}
+
+func (MemberGoal_Kind) Type() protoreflect.EnumType {
+	return &file_quorate_admin_v1_admin_proto_enumTypes[5]
+}
+
+func (x MemberGoal_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MemberGoal_Kind.Descriptor instead.
+func (MemberGoal_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60, 0}
+}
+
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4255,6 +4314,58 @@ func (x *DrainRequest) GetForce() bool {
 	return false
 }
 
+type DrainMemberRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Drain         *DrainRequest          `protobuf:"bytes,2,opt,name=drain,proto3" json:"drain,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainMemberRequest) Reset() {
+	*x = DrainMemberRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainMemberRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainMemberRequest) ProtoMessage() {}
+
+func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainMemberRequest.ProtoReflect.Descriptor instead.
+func (*DrainMemberRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *DrainMemberRequest) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *DrainMemberRequest) GetDrain() *DrainRequest {
+	if x != nil {
+		return x.Drain
+	}
+	return nil
+}
+
 type DrainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// When the drain ends, in milliseconds since the Unix epoch. 0: the node is not drained.
@@ -4265,7 +4376,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4388,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4401,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -4315,7 +4426,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +4438,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +4451,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -4381,7 +4492,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4393,7 +4504,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4406,7 +4517,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -4425,7 +4536,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4548,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +4561,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -4470,7 +4581,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4482,7 +4593,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4495,7 +4606,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -4520,7 +4631,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4532,7 +4643,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4545,7 +4656,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -4591,7 +4702,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4714,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4727,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -4647,6 +4758,318 @@ func (x *ChangeMembersRequest) GetIfLogIndex() uint64 {
 	return 0
 }
 
+type SetMemberGoalsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node to add. It has to be running, as for AddLearner.
+	Add *NewMember `protobuf:"bytes,1,opt,name=add,proto3" json:"add,omitempty"`
+	// Nodes whose goals are withdrawn. The groups keep the members that they have at that moment.
+	Withdraw []uint64 `protobuf:"varint,2,rep,packed,name=withdraw,proto3" json:"withdraw,omitempty"`
+	// The nodes to remove. With `add`, they leave each group in the change that gives the new node its vote. Ids that
+	// group 0 doesn't list are ignored.
+	Remove        []uint64 `protobuf:"varint,3,rep,packed,name=remove,proto3" json:"remove,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetMemberGoalsRequest) Reset() {
+	*x = SetMemberGoalsRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMemberGoalsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMemberGoalsRequest) ProtoMessage() {}
+
+func (x *SetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMemberGoalsRequest.ProtoReflect.Descriptor instead.
+func (*SetMemberGoalsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *SetMemberGoalsRequest) GetAdd() *NewMember {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *SetMemberGoalsRequest) GetWithdraw() []uint64 {
+	if x != nil {
+		return x.Withdraw
+	}
+	return nil
+}
+
+func (x *SetMemberGoalsRequest) GetRemove() []uint64 {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+type NewMember struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id and the addresses are those of AddLearnerRequest.
+	NodeId        uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	PeerAddress   string `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
+	ClientAddress string `protobuf:"bytes,3,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
+	// The node gets no vote. A voter keeps its vote.
+	ReadReplica bool `protobuf:"varint,4,opt,name=read_replica,json=readReplica,proto3" json:"read_replica,omitempty"`
+	// If the node has a goal already, it keeps that goal.
+	KeepGoal      bool `protobuf:"varint,5,opt,name=keep_goal,json=keepGoal,proto3" json:"keep_goal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewMember) Reset() {
+	*x = NewMember{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewMember) ProtoMessage() {}
+
+func (x *NewMember) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewMember.ProtoReflect.Descriptor instead.
+func (*NewMember) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *NewMember) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *NewMember) GetPeerAddress() string {
+	if x != nil {
+		return x.PeerAddress
+	}
+	return ""
+}
+
+func (x *NewMember) GetClientAddress() string {
+	if x != nil {
+		return x.ClientAddress
+	}
+	return ""
+}
+
+func (x *NewMember) GetReadReplica() bool {
+	if x != nil {
+		return x.ReadReplica
+	}
+	return false
+}
+
+func (x *NewMember) GetKeepGoal() bool {
+	if x != nil {
+		return x.KeepGoal
+	}
+	return false
+}
+
+type GetMemberGoalsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMemberGoalsRequest) Reset() {
+	*x = GetMemberGoalsRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMemberGoalsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMemberGoalsRequest) ProtoMessage() {}
+
+func (x *GetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMemberGoalsRequest.ProtoReflect.Descriptor instead.
+func (*GetMemberGoalsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+}
+
+type GetMemberGoalsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by node.
+	Goals []*MemberGoal `protobuf:"bytes,1,rep,name=goals,proto3" json:"goals,omitempty"`
+	// The committed members of group 0.
+	Members *Members `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"`
+	// The number of groups, including group 0.
+	Groups        uint32 `protobuf:"varint,3,opt,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMemberGoalsResponse) Reset() {
+	*x = GetMemberGoalsResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMemberGoalsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMemberGoalsResponse) ProtoMessage() {}
+
+func (x *GetMemberGoalsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMemberGoalsResponse.ProtoReflect.Descriptor instead.
+func (*GetMemberGoalsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *GetMemberGoalsResponse) GetGoals() []*MemberGoal {
+	if x != nil {
+		return x.Goals
+	}
+	return nil
+}
+
+func (x *GetMemberGoalsResponse) GetMembers() *Members {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *GetMemberGoalsResponse) GetGroups() uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return 0
+}
+
+type MemberGoal struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Kind   MemberGoal_Kind        `protobuf:"varint,2,opt,name=kind,proto3,enum=quorate.admin.v1.MemberGoal_Kind" json:"kind,omitempty"`
+	// What the goal waits for, for people. Empty: nothing.
+	Obstacle string `protobuf:"bytes,3,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// The obstacle is a refusal or a group without a leader, rather than a copy or a verification in progress.
+	Blocked       bool `protobuf:"varint,4,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberGoal) Reset() {
+	*x = MemberGoal{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberGoal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberGoal) ProtoMessage() {}
+
+func (x *MemberGoal) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberGoal.ProtoReflect.Descriptor instead.
+func (*MemberGoal) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *MemberGoal) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *MemberGoal) GetKind() MemberGoal_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return MemberGoal_KIND_UNSPECIFIED
+}
+
+func (x *MemberGoal) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *MemberGoal) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
 type MembersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The members after the change.
@@ -4657,7 +5080,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4669,7 +5092,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4682,7 +5105,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -4704,7 +5127,7 @@ type AcceptTimeRequest struct {
 
 func (x *AcceptTimeRequest) Reset() {
 	*x = AcceptTimeRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4716,7 +5139,7 @@ func (x *AcceptTimeRequest) String() string {
 func (*AcceptTimeRequest) ProtoMessage() {}
 
 func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4729,7 +5152,7 @@ func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeRequest.ProtoReflect.Descriptor instead.
 func (*AcceptTimeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AcceptTimeRequest) GetGroup() uint32 {
@@ -4760,7 +5183,7 @@ type AcceptTimeResponse struct {
 
 func (x *AcceptTimeResponse) Reset() {
 	*x = AcceptTimeResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4772,7 +5195,7 @@ func (x *AcceptTimeResponse) String() string {
 func (*AcceptTimeResponse) ProtoMessage() {}
 
 func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4785,7 +5208,7 @@ func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeResponse.ProtoReflect.Descriptor instead.
 func (*AcceptTimeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AcceptTimeResponse) GetAgreedMs() uint64 {
@@ -4809,6 +5232,131 @@ func (x *AcceptTimeResponse) GetWaited() bool {
 	return false
 }
 
+type GiveUpRecordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// Refuse if the name belongs to another incarnation.
+	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// Where the batch begins, or the log's start offset if that is higher.
+	FromOffset uint64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
+	// Refuse if the batch has records at or past this offset.
+	ToOffset uint64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	// Nodes that are lost permanently. If they don't answer, their copies are given up too.
+	LostNodes     []uint64 `protobuf:"varint,5,rep,packed,name=lost_nodes,json=lostNodes,proto3" json:"lost_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GiveUpRecordsRequest) Reset() {
+	*x = GiveUpRecordsRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GiveUpRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GiveUpRecordsRequest) ProtoMessage() {}
+
+func (x *GiveUpRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GiveUpRecordsRequest.ProtoReflect.Descriptor instead.
+func (*GiveUpRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *GiveUpRecordsRequest) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *GiveUpRecordsRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *GiveUpRecordsRequest) GetFromOffset() uint64 {
+	if x != nil {
+		return x.FromOffset
+	}
+	return 0
+}
+
+func (x *GiveUpRecordsRequest) GetToOffset() uint64 {
+	if x != nil {
+		return x.ToOffset
+	}
+	return 0
+}
+
+func (x *GiveUpRecordsRequest) GetLostNodes() []uint64 {
+	if x != nil {
+		return x.LostNodes
+	}
+	return nil
+}
+
+type GiveUpRecordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset after the placeholders.
+	NextOffset    uint64 `protobuf:"varint,1,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GiveUpRecordsResponse) Reset() {
+	*x = GiveUpRecordsResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GiveUpRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GiveUpRecordsResponse) ProtoMessage() {}
+
+func (x *GiveUpRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GiveUpRecordsResponse.ProtoReflect.Descriptor instead.
+func (*GiveUpRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *GiveUpRecordsResponse) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
 type RaiseLevelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -4818,7 +5366,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4830,7 +5378,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4843,7 +5391,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -4863,7 +5411,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4875,7 +5423,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4888,7 +5436,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -4909,7 +5457,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4921,7 +5469,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4934,7 +5482,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -4964,7 +5512,7 @@ type ScrubStatus struct {
 
 func (x *ScrubStatus) Reset() {
 	*x = ScrubStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4976,7 +5524,7 @@ func (x *ScrubStatus) String() string {
 func (*ScrubStatus) ProtoMessage() {}
 
 func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4989,7 +5537,7 @@ func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
 func (*ScrubStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ScrubStatus) GetLastPassMs() uint64 {
@@ -5023,7 +5571,7 @@ type DamageReport struct {
 
 func (x *DamageReport) Reset() {
 	*x = DamageReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5035,7 +5583,7 @@ func (x *DamageReport) String() string {
 func (*DamageReport) ProtoMessage() {}
 
 func (x *DamageReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5048,7 +5596,7 @@ func (x *DamageReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
 func (*DamageReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DamageReport) GetFoundMs() uint64 {
@@ -5106,7 +5654,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5666,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5679,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -5186,7 +5734,7 @@ func (x *DiskStatus) GetLogBudgetPerGroupBytes() uint64 {
 type TransferLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Id of the voter that is to lead. 0: the other voter that has most of the Raft log.
+	// Id of the voter that is to lead. 0: the leader chooses.
 	To            uint64 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5194,7 +5742,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5754,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5767,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -5246,7 +5794,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5806,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5819,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -5290,7 +5838,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +5850,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +5863,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -5335,7 +5883,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5895,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5908,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -5379,7 +5927,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5391,7 +5939,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5404,7 +5952,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -5425,7 +5973,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5985,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5998,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -5478,7 +6026,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +6038,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +6051,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -5536,7 +6084,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5548,7 +6096,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5561,7 +6109,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -5605,7 +6153,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5617,7 +6165,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5630,7 +6178,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LogDigest) GetName() string {
@@ -5682,7 +6230,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5694,7 +6242,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5707,7 +6255,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -5754,7 +6302,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +6314,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +6327,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -5805,7 +6353,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +6365,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +6378,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -5880,7 +6428,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5892,7 +6440,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5905,7 +6453,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -5936,7 +6484,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5948,7 +6496,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5961,7 +6509,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -6001,7 +6549,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6013,7 +6561,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6026,7 +6574,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -6091,7 +6639,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6103,7 +6651,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6116,7 +6664,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -6141,7 +6689,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6153,7 +6701,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6166,7 +6714,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -6190,7 +6738,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6202,7 +6750,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6215,7 +6763,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -6272,7 +6820,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6284,7 +6832,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6297,7 +6845,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -6333,7 +6881,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6893,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6906,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -6394,7 +6942,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6406,7 +6954,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6419,7 +6967,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -6460,7 +7008,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6472,7 +7020,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6485,7 +7033,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -6531,7 +7079,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6543,7 +7091,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6556,7 +7104,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 type GetPlacementResponse struct {
@@ -6576,7 +7124,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6588,7 +7136,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6601,7 +7149,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -6653,7 +7201,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6665,7 +7213,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6678,7 +7226,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -6730,7 +7278,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6742,7 +7290,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6755,7 +7303,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -6802,7 +7350,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +7362,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +7375,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -6888,7 +7436,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6900,7 +7448,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6913,7 +7461,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -7016,7 +7564,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7028,7 +7576,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7041,7 +7589,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -7076,7 +7624,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7088,7 +7636,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7101,7 +7649,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -7127,7 +7675,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7139,7 +7687,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7152,7 +7700,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -7508,7 +8056,10 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\fDrainRequest\x12\x15\n" +
 	"\x06for_ms\x18\x01 \x01(\x04R\x05forMs\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\bR\x03end\x12\x14\n" +
-	"\x05force\x18\x03 \x01(\bR\x05force\"*\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\"c\n" +
+	"\x12DrainMemberRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x124\n" +
+	"\x05drain\x18\x02 \x01(\v2\x1e.quorate.admin.v1.DrainRequestR\x05drain\"*\n" +
 	"\rDrainResponse\x12\x19\n" +
 	"\buntil_ms\x18\x01 \x01(\x04R\auntilMs\"\x95\x01\n" +
 	"\x12RecordDrainRequest\x12\x17\n" +
@@ -7535,7 +8086,35 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x06remove\x18\x03 \x03(\x04R\x06remove\x12%\n" +
 	"\fif_log_index\x18\x04 \x01(\x04H\x00R\n" +
 	"ifLogIndex\x88\x01\x01B\x0f\n" +
-	"\r_if_log_index\"F\n" +
+	"\r_if_log_index\"z\n" +
+	"\x15SetMemberGoalsRequest\x12-\n" +
+	"\x03add\x18\x01 \x01(\v2\x1b.quorate.admin.v1.NewMemberR\x03add\x12\x1a\n" +
+	"\bwithdraw\x18\x02 \x03(\x04R\bwithdraw\x12\x16\n" +
+	"\x06remove\x18\x03 \x03(\x04R\x06remove\"\xae\x01\n" +
+	"\tNewMember\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
+	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12%\n" +
+	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12!\n" +
+	"\fread_replica\x18\x04 \x01(\bR\vreadReplica\x12\x1b\n" +
+	"\tkeep_goal\x18\x05 \x01(\bR\bkeepGoal\"\x17\n" +
+	"\x15GetMemberGoalsRequest\"\x99\x01\n" +
+	"\x16GetMemberGoalsResponse\x122\n" +
+	"\x05goals\x18\x01 \x03(\v2\x1c.quorate.admin.v1.MemberGoalR\x05goals\x123\n" +
+	"\amembers\x18\x02 \x01(\v2\x19.quorate.admin.v1.MembersR\amembers\x12\x16\n" +
+	"\x06groups\x18\x03 \x01(\rR\x06groups\"\xf2\x01\n" +
+	"\n" +
+	"MemberGoal\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x125\n" +
+	"\x04kind\x18\x02 \x01(\x0e2!.quorate.admin.v1.MemberGoal.KindR\x04kind\x12\x1a\n" +
+	"\bobstacle\x18\x03 \x01(\tR\bobstacle\x12\x18\n" +
+	"\ablocked\x18\x04 \x01(\bR\ablocked\"^\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tKIND_VOTE\x10\x01\x12\r\n" +
+	"\tKIND_READ\x10\x02\x12\x0e\n" +
+	"\n" +
+	"KIND_LEAVE\x10\x03\x12\x12\n" +
+	"\x0eKIND_WITHDRAWN\x10\x04\"F\n" +
 	"\x0fMembersResponse\x123\n" +
 	"\amembers\x18\x01 \x01(\v2\x19.quorate.admin.v1.MembersR\amembers\"S\n" +
 	"\x11AcceptTimeRequest\x12\x14\n" +
@@ -7546,7 +8125,19 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x12AcceptTimeResponse\x12\x1b\n" +
 	"\tagreed_ms\x18\x01 \x01(\x04R\bagreedMs\x12\x19\n" +
 	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\x12\x16\n" +
-	"\x06waited\x18\x03 \x01(\bR\x06waited\")\n" +
+	"\x06waited\x18\x03 \x01(\bR\x06waited\"\xbc\x01\n" +
+	"\x14GiveUpRecordsRequest\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12%\n" +
+	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1f\n" +
+	"\vfrom_offset\x18\x03 \x01(\x04R\n" +
+	"fromOffset\x12\x1b\n" +
+	"\tto_offset\x18\x04 \x01(\x04R\btoOffset\x12\x1d\n" +
+	"\n" +
+	"lost_nodes\x18\x05 \x03(\x04R\tlostNodesB\x0e\n" +
+	"\f_incarnation\"8\n" +
+	"\x15GiveUpRecordsResponse\x12\x1f\n" +
+	"\vnext_offset\x18\x01 \x01(\x04R\n" +
+	"nextOffset\")\n" +
 	"\x11RaiseLevelRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\"*\n" +
 	"\x12RaiseLevelResponse\x12\x14\n" +
@@ -7752,18 +8343,21 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x10MOVE_REASON_DISK\x10\x05\x12\x17\n" +
 	"\x13MOVE_REASON_BALANCE\x10\x06\x12\x1c\n" +
 	"\x18MOVE_REASON_READ_REPLICA\x10\a\x12\x19\n" +
-	"\x15MOVE_REASON_REQUESTED\x10\b2\xcc\x11\n" +
+	"\x15MOVE_REASON_REQUESTED\x10\b2\xc7\x14\n" +
 	"\fAdminService\x12K\n" +
 	"\x06Status\x12\x1f.quorate.admin.v1.StatusRequest\x1a .quorate.admin.v1.StatusResponse\x12K\n" +
 	"\x06Recent\x12\x1f.quorate.admin.v1.RecentRequest\x1a .quorate.admin.v1.RecentResponse\x12c\n" +
 	"\x0eTransferLeader\x12'.quorate.admin.v1.TransferLeaderRequest\x1a(.quorate.admin.v1.TransferLeaderResponse\x12H\n" +
-	"\x05Drain\x12\x1e.quorate.admin.v1.DrainRequest\x1a\x1f.quorate.admin.v1.DrainResponse\x12V\n" +
+	"\x05Drain\x12\x1e.quorate.admin.v1.DrainRequest\x1a\x1f.quorate.admin.v1.DrainResponse\x12T\n" +
+	"\vDrainMember\x12$.quorate.admin.v1.DrainMemberRequest\x1a\x1f.quorate.admin.v1.DrainResponse\x12V\n" +
 	"\vRecordDrain\x12$.quorate.admin.v1.RecordDrainRequest\x1a!.quorate.admin.v1.MembersResponse\x12`\n" +
 	"\rReserveNodeId\x12&.quorate.admin.v1.ReserveNodeIdRequest\x1a'.quorate.admin.v1.ReserveNodeIdResponse\x12Z\n" +
 	"\rPreferLeaders\x12&.quorate.admin.v1.PreferLeadersRequest\x1a!.quorate.admin.v1.MembersResponse\x12T\n" +
 	"\n" +
 	"AddLearner\x12#.quorate.admin.v1.AddLearnerRequest\x1a!.quorate.admin.v1.MembersResponse\x12Z\n" +
-	"\rChangeMembers\x12&.quorate.admin.v1.ChangeMembersRequest\x1a!.quorate.admin.v1.MembersResponse\x12W\n" +
+	"\rChangeMembers\x12&.quorate.admin.v1.ChangeMembersRequest\x1a!.quorate.admin.v1.MembersResponse\x12\\\n" +
+	"\x0eSetMemberGoals\x12'.quorate.admin.v1.SetMemberGoalsRequest\x1a!.quorate.admin.v1.MembersResponse\x12c\n" +
+	"\x0eGetMemberGoals\x12'.quorate.admin.v1.GetMemberGoalsRequest\x1a(.quorate.admin.v1.GetMemberGoalsResponse\x12W\n" +
 	"\n" +
 	"RaiseLevel\x12#.quorate.admin.v1.RaiseLevelRequest\x1a$.quorate.admin.v1.RaiseLevelResponse\x12W\n" +
 	"\n" +
@@ -7773,7 +8367,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"SplitGroup\x12#.quorate.admin.v1.SplitGroupRequest\x1a$.quorate.admin.v1.SplitGroupResponse\x12]\n" +
 	"\fGetPlacement\x12%.quorate.admin.v1.GetPlacementRequest\x1a&.quorate.admin.v1.GetPlacementResponse\x12f\n" +
-	"\x0fChangePlacement\x12(.quorate.admin.v1.ChangePlacementRequest\x1a).quorate.admin.v1.ChangePlacementResponse\x12f\n" +
+	"\x0fChangePlacement\x12(.quorate.admin.v1.ChangePlacementRequest\x1a).quorate.admin.v1.ChangePlacementResponse\x12`\n" +
+	"\rGiveUpRecords\x12&.quorate.admin.v1.GiveUpRecordsRequest\x1a'.quorate.admin.v1.GiveUpRecordsResponse\x12f\n" +
 	"\x0fTriggerSnapshot\x12(.quorate.admin.v1.TriggerSnapshotRequest\x1a).quorate.admin.v1.TriggerSnapshotResponse\x12W\n" +
 	"\n" +
 	"MarkDigest\x12#.quorate.admin.v1.MarkDigestRequest\x1a$.quorate.admin.v1.MarkDigestResponse\x12Q\n" +
@@ -7801,238 +8396,260 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quorate_admin_v1_admin_proto_rawDescData
 }
 
-var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
+var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(ServiceKind)(0),                // 0: quorate.admin.v1.ServiceKind
 	(LinkNotice)(0),                 // 1: quorate.admin.v1.LinkNotice
 	(LinkRole)(0),                   // 2: quorate.admin.v1.LinkRole
 	(NodeDuty)(0),                   // 3: quorate.admin.v1.NodeDuty
 	(MoveReason)(0),                 // 4: quorate.admin.v1.MoveReason
-	(*Rule)(nil),                    // 5: quorate.admin.v1.Rule
-	(*Token)(nil),                   // 6: quorate.admin.v1.Token
-	(*Principal)(nil),               // 7: quorate.admin.v1.Principal
-	(*CertificateRevocation)(nil),   // 8: quorate.admin.v1.CertificateRevocation
-	(*GetAccessRequest)(nil),        // 9: quorate.admin.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),       // 10: quorate.admin.v1.GetAccessResponse
-	(*ChangeAccessRequest)(nil),     // 11: quorate.admin.v1.ChangeAccessRequest
-	(*AccessOrigin)(nil),            // 12: quorate.admin.v1.AccessOrigin
-	(*ChangeAccessResponse)(nil),    // 13: quorate.admin.v1.ChangeAccessResponse
-	(*ExplainAccessRequest)(nil),    // 14: quorate.admin.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),   // 15: quorate.admin.v1.ExplainAccessResponse
-	(*WhoAmIRequest)(nil),           // 16: quorate.admin.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 17: quorate.admin.v1.WhoAmIResponse
-	(*CallerRules)(nil),             // 18: quorate.admin.v1.CallerRules
-	(*StatusRequest)(nil),           // 19: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 20: quorate.admin.v1.StatusResponse
-	(*ServiceReport)(nil),           // 21: quorate.admin.v1.ServiceReport
-	(*ReportServiceRequest)(nil),    // 22: quorate.admin.v1.ReportServiceRequest
-	(*ReportServiceResponse)(nil),   // 23: quorate.admin.v1.ReportServiceResponse
-	(*ServiceStatus)(nil),           // 24: quorate.admin.v1.ServiceStatus
-	(*LinkStatus)(nil),              // 25: quorate.admin.v1.LinkStatus
-	(*LinkContact)(nil),             // 26: quorate.admin.v1.LinkContact
-	(*RunnerStatus)(nil),            // 27: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 28: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 29: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 30: quorate.admin.v1.RecentResponse
-	(*TopicShare)(nil),              // 31: quorate.admin.v1.TopicShare
-	(*ConsumerShare)(nil),           // 32: quorate.admin.v1.ConsumerShare
-	(*KafkaGateway)(nil),            // 33: quorate.admin.v1.KafkaGateway
-	(*GroupCursors)(nil),            // 34: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 35: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 36: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 37: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 38: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 39: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 40: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 41: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 42: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 43: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 44: quorate.admin.v1.Members
-	(*Member)(nil),                  // 45: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 46: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 47: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 48: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 49: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 50: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 51: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 52: quorate.admin.v1.DrainRequest
-	(*DrainResponse)(nil),           // 53: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 54: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 55: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 56: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 57: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 58: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 59: quorate.admin.v1.ChangeMembersRequest
-	(*MembersResponse)(nil),         // 60: quorate.admin.v1.MembersResponse
-	(*AcceptTimeRequest)(nil),       // 61: quorate.admin.v1.AcceptTimeRequest
-	(*AcceptTimeResponse)(nil),      // 62: quorate.admin.v1.AcceptTimeResponse
-	(*RaiseLevelRequest)(nil),       // 63: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 64: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 65: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 66: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 67: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 68: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 69: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 70: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 71: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 72: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 73: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 74: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 75: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 76: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 77: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 78: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 79: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 80: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 81: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 82: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 83: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 84: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 85: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 86: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 87: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 88: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 89: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 90: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 91: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 92: quorate.admin.v1.GetPlacementResponse
-	(*NodeLoad)(nil),                // 93: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 94: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 95: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 96: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 97: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 98: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 99: quorate.admin.v1.ChangePlacementResponse
-	(*quoratev1.LogInfo)(nil),       // 100: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 101: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 102: quorate.v1.LeaderHint
+	(MemberGoal_Kind)(0),            // 5: quorate.admin.v1.MemberGoal.Kind
+	(*Rule)(nil),                    // 6: quorate.admin.v1.Rule
+	(*Token)(nil),                   // 7: quorate.admin.v1.Token
+	(*Principal)(nil),               // 8: quorate.admin.v1.Principal
+	(*CertificateRevocation)(nil),   // 9: quorate.admin.v1.CertificateRevocation
+	(*GetAccessRequest)(nil),        // 10: quorate.admin.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),       // 11: quorate.admin.v1.GetAccessResponse
+	(*ChangeAccessRequest)(nil),     // 12: quorate.admin.v1.ChangeAccessRequest
+	(*AccessOrigin)(nil),            // 13: quorate.admin.v1.AccessOrigin
+	(*ChangeAccessResponse)(nil),    // 14: quorate.admin.v1.ChangeAccessResponse
+	(*ExplainAccessRequest)(nil),    // 15: quorate.admin.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),   // 16: quorate.admin.v1.ExplainAccessResponse
+	(*WhoAmIRequest)(nil),           // 17: quorate.admin.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 18: quorate.admin.v1.WhoAmIResponse
+	(*CallerRules)(nil),             // 19: quorate.admin.v1.CallerRules
+	(*StatusRequest)(nil),           // 20: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 21: quorate.admin.v1.StatusResponse
+	(*ServiceReport)(nil),           // 22: quorate.admin.v1.ServiceReport
+	(*ReportServiceRequest)(nil),    // 23: quorate.admin.v1.ReportServiceRequest
+	(*ReportServiceResponse)(nil),   // 24: quorate.admin.v1.ReportServiceResponse
+	(*ServiceStatus)(nil),           // 25: quorate.admin.v1.ServiceStatus
+	(*LinkStatus)(nil),              // 26: quorate.admin.v1.LinkStatus
+	(*LinkContact)(nil),             // 27: quorate.admin.v1.LinkContact
+	(*RunnerStatus)(nil),            // 28: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 29: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 30: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 31: quorate.admin.v1.RecentResponse
+	(*TopicShare)(nil),              // 32: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 33: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 34: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 35: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 36: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 37: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 38: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 39: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 40: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 41: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 42: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 43: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 44: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 45: quorate.admin.v1.Members
+	(*Member)(nil),                  // 46: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 47: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 48: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 49: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 50: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 51: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 52: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 53: quorate.admin.v1.DrainRequest
+	(*DrainMemberRequest)(nil),      // 54: quorate.admin.v1.DrainMemberRequest
+	(*DrainResponse)(nil),           // 55: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 56: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 57: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 58: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 59: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 60: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 61: quorate.admin.v1.ChangeMembersRequest
+	(*SetMemberGoalsRequest)(nil),   // 62: quorate.admin.v1.SetMemberGoalsRequest
+	(*NewMember)(nil),               // 63: quorate.admin.v1.NewMember
+	(*GetMemberGoalsRequest)(nil),   // 64: quorate.admin.v1.GetMemberGoalsRequest
+	(*GetMemberGoalsResponse)(nil),  // 65: quorate.admin.v1.GetMemberGoalsResponse
+	(*MemberGoal)(nil),              // 66: quorate.admin.v1.MemberGoal
+	(*MembersResponse)(nil),         // 67: quorate.admin.v1.MembersResponse
+	(*AcceptTimeRequest)(nil),       // 68: quorate.admin.v1.AcceptTimeRequest
+	(*AcceptTimeResponse)(nil),      // 69: quorate.admin.v1.AcceptTimeResponse
+	(*GiveUpRecordsRequest)(nil),    // 70: quorate.admin.v1.GiveUpRecordsRequest
+	(*GiveUpRecordsResponse)(nil),   // 71: quorate.admin.v1.GiveUpRecordsResponse
+	(*RaiseLevelRequest)(nil),       // 72: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 73: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 74: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 75: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 76: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 77: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 78: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 79: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 80: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 81: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 82: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 83: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 84: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 85: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 86: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 87: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 88: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 89: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 90: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 91: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 92: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 93: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 94: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 95: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 96: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 97: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 98: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 99: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 100: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 101: quorate.admin.v1.GetPlacementResponse
+	(*NodeLoad)(nil),                // 102: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 103: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 104: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 105: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 106: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 107: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 108: quorate.admin.v1.ChangePlacementResponse
+	(*quoratev1.LogInfo)(nil),       // 109: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 110: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 111: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
-	5,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
-	6,   // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
-	7,   // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
-	7,   // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
-	12,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
-	8,   // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
-	5,   // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	25,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	18,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
-	5,   // 9: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
-	42,  // 10: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	68,  // 11: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	40,  // 12: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	41,  // 13: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	39,  // 14: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	28,  // 15: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	25,  // 16: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	86,  // 17: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	66,  // 18: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
-	24,  // 19: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
+	6,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
+	7,   // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
+	8,   // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
+	8,   // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
+	13,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
+	9,   // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
+	6,   // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
+	26,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	19,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
+	6,   // 9: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
+	43,  // 10: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	77,  // 11: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	41,  // 12: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	42,  // 13: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	40,  // 14: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	29,  // 15: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	26,  // 16: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	95,  // 17: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	75,  // 18: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	25,  // 19: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
 	0,   // 20: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
-	21,  // 21: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
-	21,  // 22: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
+	22,  // 21: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
+	22,  // 22: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
 	2,   // 23: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	27,  // 24: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	26,  // 25: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
+	28,  // 24: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	27,  // 25: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
 	1,   // 26: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
-	36,  // 27: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	37,  // 28: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	38,  // 29: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	34,  // 30: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	31,  // 31: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
-	33,  // 32: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
-	32,  // 33: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
-	35,  // 34: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	100, // 35: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	101, // 36: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	102, // 37: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	65,  // 38: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	44,  // 39: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	43,  // 40: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	45,  // 41: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	45,  // 42: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	50,  // 43: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	51,  // 44: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	45,  // 45: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	44,  // 46: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	67,  // 47: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	102, // 48: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	77,  // 49: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	80,  // 50: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	83,  // 51: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	87,  // 52: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	88,  // 53: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	3,   // 54: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	89,  // 55: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	90,  // 56: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	4,   // 57: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	86,  // 58: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	93,  // 59: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	94,  // 60: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	95,  // 61: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	90,  // 62: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	97,  // 63: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	98,  // 64: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	3,   // 65: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	86,  // 66: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	19,  // 67: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	29,  // 68: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	69,  // 69: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	52,  // 70: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	54,  // 71: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	55,  // 72: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	57,  // 73: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	58,  // 74: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	59,  // 75: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	63,  // 76: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	61,  // 77: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
-	81,  // 78: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	84,  // 79: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	91,  // 80: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	96,  // 81: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	71,  // 82: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	73,  // 83: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	75,  // 84: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	9,   // 85: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	11,  // 86: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	14,  // 87: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	16,  // 88: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	22,  // 89: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
-	46,  // 90: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	78,  // 91: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	48,  // 92: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	20,  // 93: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	30,  // 94: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	70,  // 95: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	53,  // 96: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	60,  // 97: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	56,  // 98: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	60,  // 99: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	60,  // 100: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	60,  // 101: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	64,  // 102: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	62,  // 103: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
-	82,  // 104: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	85,  // 105: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	92,  // 106: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	99,  // 107: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	72,  // 108: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	74,  // 109: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	76,  // 110: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	10,  // 111: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	13,  // 112: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	15,  // 113: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	17,  // 114: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	23,  // 115: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
-	47,  // 116: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	79,  // 117: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	49,  // 118: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	93,  // [93:119] is the sub-list for method output_type
-	67,  // [67:93] is the sub-list for method input_type
-	67,  // [67:67] is the sub-list for extension type_name
-	67,  // [67:67] is the sub-list for extension extendee
-	0,   // [0:67] is the sub-list for field type_name
+	37,  // 27: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	38,  // 28: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	39,  // 29: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	35,  // 30: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	32,  // 31: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	34,  // 32: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	33,  // 33: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	36,  // 34: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	109, // 35: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	110, // 36: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	111, // 37: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	74,  // 38: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	45,  // 39: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	44,  // 40: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	46,  // 41: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	46,  // 42: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	51,  // 43: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	52,  // 44: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	46,  // 45: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	53,  // 46: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
+	63,  // 47: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
+	66,  // 48: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
+	45,  // 49: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
+	5,   // 50: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
+	45,  // 51: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	76,  // 52: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	111, // 53: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	86,  // 54: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	89,  // 55: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	92,  // 56: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	96,  // 57: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	97,  // 58: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	3,   // 59: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	98,  // 60: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	99,  // 61: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	4,   // 62: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	95,  // 63: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	102, // 64: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	103, // 65: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	104, // 66: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	99,  // 67: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	106, // 68: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	107, // 69: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	3,   // 70: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	95,  // 71: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	20,  // 72: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	30,  // 73: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	78,  // 74: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	53,  // 75: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	54,  // 76: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
+	56,  // 77: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	57,  // 78: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	59,  // 79: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	60,  // 80: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	61,  // 81: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	62,  // 82: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
+	64,  // 83: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
+	72,  // 84: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	68,  // 85: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
+	90,  // 86: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	93,  // 87: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	100, // 88: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	105, // 89: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	70,  // 90: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
+	80,  // 91: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	82,  // 92: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	84,  // 93: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	10,  // 94: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	12,  // 95: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	15,  // 96: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	17,  // 97: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	23,  // 98: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
+	47,  // 99: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	87,  // 100: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	49,  // 101: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	21,  // 102: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	31,  // 103: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	79,  // 104: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	55,  // 105: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	55,  // 106: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
+	67,  // 107: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	58,  // 108: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	67,  // 109: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	67,  // 110: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	67,  // 111: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	67,  // 112: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
+	65,  // 113: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
+	73,  // 114: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	69,  // 115: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
+	91,  // 116: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	94,  // 117: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	101, // 118: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	108, // 119: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	71,  // 120: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
+	81,  // 121: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	83,  // 122: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	85,  // 123: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	11,  // 124: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	14,  // 125: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	16,  // 126: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	18,  // 127: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	24,  // 128: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
+	48,  // 129: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	88,  // 130: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	50,  // 131: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	102, // [102:132] is the sub-list for method output_type
+	72,  // [72:102] is the sub-list for method input_type
+	72,  // [72:72] is the sub-list for extension type_name
+	72,  // [72:72] is the sub-list for extension extendee
+	0,   // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -8055,13 +8672,14 @@ func file_quorate_admin_v1_admin_proto_init() {
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[49].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[54].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[56].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[61].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[50].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[55].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[62].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[88].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[91].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[64].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[69].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[96].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[99].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
@@ -8075,8 +8693,8 @@ func file_quorate_admin_v1_admin_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   95,
+			NumEnums:      6,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

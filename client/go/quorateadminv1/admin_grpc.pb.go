@@ -28,17 +28,21 @@ const (
 	AdminService_Recent_FullMethodName          = "/quorate.admin.v1.AdminService/Recent"
 	AdminService_TransferLeader_FullMethodName  = "/quorate.admin.v1.AdminService/TransferLeader"
 	AdminService_Drain_FullMethodName           = "/quorate.admin.v1.AdminService/Drain"
+	AdminService_DrainMember_FullMethodName     = "/quorate.admin.v1.AdminService/DrainMember"
 	AdminService_RecordDrain_FullMethodName     = "/quorate.admin.v1.AdminService/RecordDrain"
 	AdminService_ReserveNodeId_FullMethodName   = "/quorate.admin.v1.AdminService/ReserveNodeId"
 	AdminService_PreferLeaders_FullMethodName   = "/quorate.admin.v1.AdminService/PreferLeaders"
 	AdminService_AddLearner_FullMethodName      = "/quorate.admin.v1.AdminService/AddLearner"
 	AdminService_ChangeMembers_FullMethodName   = "/quorate.admin.v1.AdminService/ChangeMembers"
+	AdminService_SetMemberGoals_FullMethodName  = "/quorate.admin.v1.AdminService/SetMemberGoals"
+	AdminService_GetMemberGoals_FullMethodName  = "/quorate.admin.v1.AdminService/GetMemberGoals"
 	AdminService_RaiseLevel_FullMethodName      = "/quorate.admin.v1.AdminService/RaiseLevel"
 	AdminService_AcceptTime_FullMethodName      = "/quorate.admin.v1.AdminService/AcceptTime"
 	AdminService_PlanSplits_FullMethodName      = "/quorate.admin.v1.AdminService/PlanSplits"
 	AdminService_SplitGroup_FullMethodName      = "/quorate.admin.v1.AdminService/SplitGroup"
 	AdminService_GetPlacement_FullMethodName    = "/quorate.admin.v1.AdminService/GetPlacement"
 	AdminService_ChangePlacement_FullMethodName = "/quorate.admin.v1.AdminService/ChangePlacement"
+	AdminService_GiveUpRecords_FullMethodName   = "/quorate.admin.v1.AdminService/GiveUpRecords"
 	AdminService_TriggerSnapshot_FullMethodName = "/quorate.admin.v1.AdminService/TriggerSnapshot"
 	AdminService_MarkDigest_FullMethodName      = "/quorate.admin.v1.AdminService/MarkDigest"
 	AdminService_DigestAt_FullMethodName        = "/quorate.admin.v1.AdminService/DigestAt"
@@ -59,12 +63,15 @@ type AdminServiceClient interface {
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Returns this node's metrics for the last 15 minutes, and the busiest logs of the groups that it leads.
 	Recent(ctx context.Context, in *RecentRequest, opts ...grpc.CallOption) (*RecentResponse, error)
-	// Hands the leadership of a group to another voter. Leader only.
+	// Hands the leadership of a group to another voter, once that has shown that it reaches a majority. A request that names
+	// the voter works at any node, and one that doesn't only at the leader.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
 	// Drains this node for a while: it transfers its leaderships, accepts no new ones, and fails readiness probes.
 	// Returns when no append is in flight here. Refused with CONFLICT unless all other voters have caught up, are not
-	// drained, and form a majority. A drained node still stores, votes and answers calls.
+	// drained, reach each other, and form a majority. A drained node still stores, votes and answers calls.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
+	// Drains any member, as Drain does. Works even if clients can't reach that member.
+	DrainMember(ctx context.Context, in *DrainMemberRequest, opts ...grpc.CallOption) (*DrainResponse, error)
 	// Used between nodes: decides whether a node can be drained, and records that in the members list of group 0. Leader
 	// of group 0 only. Requires format level 8.
 	RecordDrain(ctx context.Context, in *RecordDrainRequest, opts ...grpc.CallOption) (*MembersResponse, error)
@@ -85,6 +92,13 @@ type AdminServiceClient interface {
 	// Gives learners a vote and removes members, in one change (joint consensus). Leader only. Refused
 	// without an effect if the new voters would not have a quorum that is up to date.
 	ChangeMembers(ctx context.Context, in *ChangeMembersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
+	// Adds, removes or replaces nodes in all groups. It records their goals in one entry of group 0, and the cluster then
+	// changes the groups in the background. A later goal replaces an earlier one, and an AddLearner or ChangeMembers that
+	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. Requires format level 15. With placement,
+	// use ChangePlacement instead.
+	SetMemberGoals(ctx context.Context, in *SetMemberGoalsRequest, opts ...grpc.CallOption) (*MembersResponse, error)
+	// Reports the goals that are not reached yet, and what each waits for. Leader of group 0 only.
+	GetMemberGoals(ctx context.Context, in *GetMemberGoalsRequest, opts ...grpc.CallOption) (*GetMemberGoalsResponse, error)
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(ctx context.Context, in *RaiseLevelRequest, opts ...grpc.CallOption) (*RaiseLevelResponse, error)
@@ -101,6 +115,10 @@ type AdminServiceClient interface {
 	GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error)
 	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
 	ChangePlacement(ctx context.Context, in *ChangePlacementRequest, opts ...grpc.CallOption) (*ChangePlacementResponse, error)
+	// Replaces one batch that has no intact copy by empty records with the header quorate-lost. Refused with CONFLICT if a
+	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's group
+	// only. Needs `operate`, and `trim` on the log. Requires format level 15.
+	GiveUpRecords(ctx context.Context, in *GiveUpRecordsRequest, opts ...grpc.CallOption) (*GiveUpRecordsResponse, error)
 	// Builds a snapshot of a group on this node, and returns when it is done.
 	TriggerSnapshot(ctx context.Context, in *TriggerSnapshotRequest, opts ...grpc.CallOption) (*TriggerSnapshotResponse, error)
 	// Replicates a marker. Every replica records its digest when it applies the marker, so that the
@@ -185,6 +203,16 @@ func (c *adminServiceClient) Drain(ctx context.Context, in *DrainRequest, opts .
 	return out, nil
 }
 
+func (c *adminServiceClient) DrainMember(ctx context.Context, in *DrainMemberRequest, opts ...grpc.CallOption) (*DrainResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DrainResponse)
+	err := c.cc.Invoke(ctx, AdminService_DrainMember_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) RecordDrain(ctx context.Context, in *RecordDrainRequest, opts ...grpc.CallOption) (*MembersResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MembersResponse)
@@ -229,6 +257,26 @@ func (c *adminServiceClient) ChangeMembers(ctx context.Context, in *ChangeMember
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MembersResponse)
 	err := c.cc.Invoke(ctx, AdminService_ChangeMembers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SetMemberGoals(ctx context.Context, in *SetMemberGoalsRequest, opts ...grpc.CallOption) (*MembersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MembersResponse)
+	err := c.cc.Invoke(ctx, AdminService_SetMemberGoals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) GetMemberGoals(ctx context.Context, in *GetMemberGoalsRequest, opts ...grpc.CallOption) (*GetMemberGoalsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMemberGoalsResponse)
+	err := c.cc.Invoke(ctx, AdminService_GetMemberGoals_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -289,6 +337,16 @@ func (c *adminServiceClient) ChangePlacement(ctx context.Context, in *ChangePlac
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangePlacementResponse)
 	err := c.cc.Invoke(ctx, AdminService_ChangePlacement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) GiveUpRecords(ctx context.Context, in *GiveUpRecordsRequest, opts ...grpc.CallOption) (*GiveUpRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GiveUpRecordsResponse)
+	err := c.cc.Invoke(ctx, AdminService_GiveUpRecords_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -412,12 +470,15 @@ type AdminServiceServer interface {
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Returns this node's metrics for the last 15 minutes, and the busiest logs of the groups that it leads.
 	Recent(context.Context, *RecentRequest) (*RecentResponse, error)
-	// Hands the leadership of a group to another voter. Leader only.
+	// Hands the leadership of a group to another voter, once that has shown that it reaches a majority. A request that names
+	// the voter works at any node, and one that doesn't only at the leader.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
 	// Drains this node for a while: it transfers its leaderships, accepts no new ones, and fails readiness probes.
 	// Returns when no append is in flight here. Refused with CONFLICT unless all other voters have caught up, are not
-	// drained, and form a majority. A drained node still stores, votes and answers calls.
+	// drained, reach each other, and form a majority. A drained node still stores, votes and answers calls.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
+	// Drains any member, as Drain does. Works even if clients can't reach that member.
+	DrainMember(context.Context, *DrainMemberRequest) (*DrainResponse, error)
 	// Used between nodes: decides whether a node can be drained, and records that in the members list of group 0. Leader
 	// of group 0 only. Requires format level 8.
 	RecordDrain(context.Context, *RecordDrainRequest) (*MembersResponse, error)
@@ -438,6 +499,13 @@ type AdminServiceServer interface {
 	// Gives learners a vote and removes members, in one change (joint consensus). Leader only. Refused
 	// without an effect if the new voters would not have a quorum that is up to date.
 	ChangeMembers(context.Context, *ChangeMembersRequest) (*MembersResponse, error)
+	// Adds, removes or replaces nodes in all groups. It records their goals in one entry of group 0, and the cluster then
+	// changes the groups in the background. A later goal replaces an earlier one, and an AddLearner or ChangeMembers that
+	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. Requires format level 15. With placement,
+	// use ChangePlacement instead.
+	SetMemberGoals(context.Context, *SetMemberGoalsRequest) (*MembersResponse, error)
+	// Reports the goals that are not reached yet, and what each waits for. Leader of group 0 only.
+	GetMemberGoals(context.Context, *GetMemberGoalsRequest) (*GetMemberGoalsResponse, error)
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error)
@@ -454,6 +522,10 @@ type AdminServiceServer interface {
 	GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error)
 	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
 	ChangePlacement(context.Context, *ChangePlacementRequest) (*ChangePlacementResponse, error)
+	// Replaces one batch that has no intact copy by empty records with the header quorate-lost. Refused with CONFLICT if a
+	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's group
+	// only. Needs `operate`, and `trim` on the log. Requires format level 15.
+	GiveUpRecords(context.Context, *GiveUpRecordsRequest) (*GiveUpRecordsResponse, error)
 	// Builds a snapshot of a group on this node, and returns when it is done.
 	TriggerSnapshot(context.Context, *TriggerSnapshotRequest) (*TriggerSnapshotResponse, error)
 	// Replicates a marker. Every replica records its digest when it applies the marker, so that the
@@ -510,6 +582,9 @@ func (UnimplementedAdminServiceServer) TransferLeader(context.Context, *Transfer
 func (UnimplementedAdminServiceServer) Drain(context.Context, *DrainRequest) (*DrainResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drain not implemented")
 }
+func (UnimplementedAdminServiceServer) DrainMember(context.Context, *DrainMemberRequest) (*DrainResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DrainMember not implemented")
+}
 func (UnimplementedAdminServiceServer) RecordDrain(context.Context, *RecordDrainRequest) (*MembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecordDrain not implemented")
 }
@@ -524,6 +599,12 @@ func (UnimplementedAdminServiceServer) AddLearner(context.Context, *AddLearnerRe
 }
 func (UnimplementedAdminServiceServer) ChangeMembers(context.Context, *ChangeMembersRequest) (*MembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeMembers not implemented")
+}
+func (UnimplementedAdminServiceServer) SetMemberGoals(context.Context, *SetMemberGoalsRequest) (*MembersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetMemberGoals not implemented")
+}
+func (UnimplementedAdminServiceServer) GetMemberGoals(context.Context, *GetMemberGoalsRequest) (*GetMemberGoalsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMemberGoals not implemented")
 }
 func (UnimplementedAdminServiceServer) RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RaiseLevel not implemented")
@@ -542,6 +623,9 @@ func (UnimplementedAdminServiceServer) GetPlacement(context.Context, *GetPlaceme
 }
 func (UnimplementedAdminServiceServer) ChangePlacement(context.Context, *ChangePlacementRequest) (*ChangePlacementResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangePlacement not implemented")
+}
+func (UnimplementedAdminServiceServer) GiveUpRecords(context.Context, *GiveUpRecordsRequest) (*GiveUpRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GiveUpRecords not implemented")
 }
 func (UnimplementedAdminServiceServer) TriggerSnapshot(context.Context, *TriggerSnapshotRequest) (*TriggerSnapshotResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TriggerSnapshot not implemented")
@@ -666,6 +750,24 @@ func _AdminService_Drain_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_DrainMember_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DrainMemberRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DrainMember(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DrainMember_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DrainMember(ctx, req.(*DrainMemberRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_RecordDrain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RecordDrainRequest)
 	if err := dec(in); err != nil {
@@ -752,6 +854,42 @@ func _AdminService_ChangeMembers_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).ChangeMembers(ctx, req.(*ChangeMembersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SetMemberGoals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetMemberGoalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetMemberGoals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetMemberGoals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetMemberGoals(ctx, req.(*SetMemberGoalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_GetMemberGoals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMemberGoalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).GetMemberGoals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_GetMemberGoals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).GetMemberGoals(ctx, req.(*GetMemberGoalsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -860,6 +998,24 @@ func _AdminService_ChangePlacement_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).ChangePlacement(ctx, req.(*ChangePlacementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_GiveUpRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GiveUpRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).GiveUpRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_GiveUpRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).GiveUpRecords(ctx, req.(*GiveUpRecordsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1061,6 +1217,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AdminService_Drain_Handler,
 		},
 		{
+			MethodName: "DrainMember",
+			Handler:    _AdminService_DrainMember_Handler,
+		},
+		{
 			MethodName: "RecordDrain",
 			Handler:    _AdminService_RecordDrain_Handler,
 		},
@@ -1079,6 +1239,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeMembers",
 			Handler:    _AdminService_ChangeMembers_Handler,
+		},
+		{
+			MethodName: "SetMemberGoals",
+			Handler:    _AdminService_SetMemberGoals_Handler,
+		},
+		{
+			MethodName: "GetMemberGoals",
+			Handler:    _AdminService_GetMemberGoals_Handler,
 		},
 		{
 			MethodName: "RaiseLevel",
@@ -1103,6 +1271,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangePlacement",
 			Handler:    _AdminService_ChangePlacement_Handler,
+		},
+		{
+			MethodName: "GiveUpRecords",
+			Handler:    _AdminService_GiveUpRecords_Handler,
 		},
 		{
 			MethodName: "TriggerSnapshot",

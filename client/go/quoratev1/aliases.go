@@ -159,6 +159,18 @@ const ErrorKind_ERROR_KIND_PRODUCER_FENCED = pb.ErrorKind_ERROR_KIND_PRODUCER_FE
 var ErrorKind_name = pb.ErrorKind_name
 var ErrorKind_value = pb.ErrorKind_value
 
+type ErrorReason = pb.ErrorReason
+
+const ErrorReason_ERROR_REASON_UNSPECIFIED = pb.ErrorReason_ERROR_REASON_UNSPECIFIED
+const ErrorReason_ERROR_REASON_MALFORMED_BATCH = pb.ErrorReason_ERROR_REASON_MALFORMED_BATCH
+const ErrorReason_ERROR_REASON_MISSING_KEY = pb.ErrorReason_ERROR_REASON_MISSING_KEY
+const ErrorReason_ERROR_REASON_EXPIRED_TOKEN = pb.ErrorReason_ERROR_REASON_EXPIRED_TOKEN
+const ErrorReason_ERROR_REASON_MISSING_RULE = pb.ErrorReason_ERROR_REASON_MISSING_RULE
+const ErrorReason_ERROR_REASON_MISSING_LOG = pb.ErrorReason_ERROR_REASON_MISSING_LOG
+
+var ErrorReason_name = pb.ErrorReason_name
+var ErrorReason_value = pb.ErrorReason_value
+
 type ArchiveFailure = pb.ArchiveFailure
 
 const ArchiveFailure_ARCHIVE_FAILURE_UNSPECIFIED = pb.ArchiveFailure_ARCHIVE_FAILURE_UNSPECIFIED

@@ -868,6 +868,70 @@ func (ErrorKind) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
+// What exactly has caused an error. Treat an unknown value like UNSPECIFIED.
+type ErrorReason int32
+
+const (
+	ErrorReason_ERROR_REASON_UNSPECIFIED ErrorReason = 0
+	// INVALID: the batch can't be decoded, so no log accepts it.
+	ErrorReason_ERROR_REASON_MALFORMED_BATCH ErrorReason = 1
+	// INVALID: the log is a table, and a record has no key. An empty key is valid.
+	ErrorReason_ERROR_REASON_MISSING_KEY ErrorReason = 2
+	// NOT_AUTHENTICATED: the token has expired.
+	ErrorReason_ERROR_REASON_EXPIRED_TOKEN ErrorReason = 3
+	// NOT_ALLOWED: the principal lacks a rule.
+	ErrorReason_ERROR_REASON_MISSING_RULE ErrorReason = 4
+	// LOG_NOT_FOUND: no log has the name.
+	ErrorReason_ERROR_REASON_MISSING_LOG ErrorReason = 5
+)
+
+// Enum value maps for ErrorReason.
+var (
+	ErrorReason_name = map[int32]string{
+		0: "ERROR_REASON_UNSPECIFIED",
+		1: "ERROR_REASON_MALFORMED_BATCH",
+		2: "ERROR_REASON_MISSING_KEY",
+		3: "ERROR_REASON_EXPIRED_TOKEN",
+		4: "ERROR_REASON_MISSING_RULE",
+		5: "ERROR_REASON_MISSING_LOG",
+	}
+	ErrorReason_value = map[string]int32{
+		"ERROR_REASON_UNSPECIFIED":     0,
+		"ERROR_REASON_MALFORMED_BATCH": 1,
+		"ERROR_REASON_MISSING_KEY":     2,
+		"ERROR_REASON_EXPIRED_TOKEN":   3,
+		"ERROR_REASON_MISSING_RULE":    4,
+		"ERROR_REASON_MISSING_LOG":     5,
+	}
+)
+
+func (x ErrorReason) Enum() *ErrorReason {
+	p := new(ErrorReason)
+	*p = x
+	return p
+}
+
+func (x ErrorReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ErrorReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_log_proto_enumTypes[12].Descriptor()
+}
+
+func (ErrorReason) Type() protoreflect.EnumType {
+	return &file_quorate_v1_log_proto_enumTypes[12]
+}
+
+func (x ErrorReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ErrorReason.Descriptor instead.
+func (ErrorReason) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
+}
+
 // Why a node can't serve records from the archive.
 type ArchiveFailure int32
 
@@ -912,11 +976,11 @@ func (x ArchiveFailure) String() string {
 }
 
 func (ArchiveFailure) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[12].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[13].Descriptor()
 }
 
 func (ArchiveFailure) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[12]
+	return &file_quorate_v1_log_proto_enumTypes[13]
 }
 
 func (x ArchiveFailure) Number() protoreflect.EnumNumber {
@@ -925,7 +989,7 @@ func (x ArchiveFailure) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ArchiveFailure.Descriptor instead.
 func (ArchiveFailure) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 type Record struct {
@@ -8585,8 +8649,15 @@ type ErrorDetail struct {
 	// Set if a read needed the archive, and failed there. The node and its group are healthy. Releases before 0.9.0 say
 	// that only in the message.
 	ArchiveFailure ArchiveFailure `protobuf:"varint,18,opt,name=archive_failure,json=archiveFailure,proto3,enum=quorate.v1.ArchiveFailure" json:"archive_failure,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Tells apart some errors of one kind. Releases before 0.10.0 say this and the next three only in the message.
+	Reason ErrorReason `protobuf:"varint,19,opt,name=reason,proto3,enum=quorate.v1.ErrorReason" json:"reason,omitempty"`
+	// With MISSING_RULE: the principal, and a rule that would allow the call, such as "read:orders".
+	Principal string `protobuf:"bytes,20,opt,name=principal,proto3" json:"principal,omitempty"`
+	Rule      string `protobuf:"bytes,21,opt,name=rule,proto3" json:"rule,omitempty"`
+	// With MISSING_LOG: the log's name.
+	Log           string `protobuf:"bytes,22,opt,name=log,proto3" json:"log,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
@@ -8743,6 +8814,34 @@ func (x *ErrorDetail) GetArchiveFailure() ArchiveFailure {
 		return x.ArchiveFailure
 	}
 	return ArchiveFailure_ARCHIVE_FAILURE_UNSPECIFIED
+}
+
+func (x *ErrorDetail) GetReason() ErrorReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ErrorReason_ERROR_REASON_UNSPECIFIED
+}
+
+func (x *ErrorDetail) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *ErrorDetail) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
+func (x *ErrorDetail) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
 }
 
 var File_quorate_v1_log_proto protoreflect.FileDescriptor
@@ -9438,7 +9537,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x16SetTableLimitsResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xa4\x06\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\x99\a\n" +
 	"\vErrorDetail\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ErrorKindR\x04kind\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12*\n" +
@@ -9461,7 +9560,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x03key\x18\x10 \x01(\fH\x05R\x03key\x88\x01\x01\x12\"\n" +
 	"\n" +
 	"key_offset\x18\x11 \x01(\x04H\x06R\tkeyOffset\x88\x01\x01\x12C\n" +
-	"\x0farchive_failure\x18\x12 \x01(\x0e2\x1a.quorate.v1.ArchiveFailureR\x0earchiveFailureB\x0f\n" +
+	"\x0farchive_failure\x18\x12 \x01(\x0e2\x1a.quorate.v1.ArchiveFailureR\x0earchiveFailure\x12/\n" +
+	"\x06reason\x18\x13 \x01(\x0e2\x17.quorate.v1.ErrorReasonR\x06reason\x12\x1c\n" +
+	"\tprincipal\x18\x14 \x01(\tR\tprincipal\x12\x12\n" +
+	"\x04rule\x18\x15 \x01(\tR\x04rule\x12\x10\n" +
+	"\x03log\x18\x16 \x01(\tR\x03logB\x0f\n" +
 	"\r_start_offsetB\x0e\n" +
 	"\f_next_offsetB\x0f\n" +
 	"\r_writer_epochB\x10\n" +
@@ -9567,7 +9670,14 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xac\x01\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xc8\x01\n" +
+	"\vErrorReason\x12\x1c\n" +
+	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
+	"\x1cERROR_REASON_MALFORMED_BATCH\x10\x01\x12\x1c\n" +
+	"\x18ERROR_REASON_MISSING_KEY\x10\x02\x12\x1e\n" +
+	"\x1aERROR_REASON_EXPIRED_TOKEN\x10\x03\x12\x1d\n" +
+	"\x19ERROR_REASON_MISSING_RULE\x10\x04\x12\x1c\n" +
+	"\x18ERROR_REASON_MISSING_LOG\x10\x05*\xac\x01\n" +
 	"\x0eArchiveFailure\x12\x1f\n" +
 	"\x1bARCHIVE_FAILURE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eARCHIVE_FAILURE_NOT_CONFIGURED\x10\x01\x12\x1e\n" +
@@ -9618,7 +9728,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_log_proto_rawDescData
 }
 
-var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
+var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
 var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
@@ -9633,306 +9743,308 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(CleanupPolicy)(0),              // 9: quorate.v1.CleanupPolicy
 	(Effect)(0),                     // 10: quorate.v1.Effect
 	(ErrorKind)(0),                  // 11: quorate.v1.ErrorKind
-	(ArchiveFailure)(0),             // 12: quorate.v1.ArchiveFailure
-	(*Record)(nil),                  // 13: quorate.v1.Record
-	(*Header)(nil),                  // 14: quorate.v1.Header
-	(*RecordBatch)(nil),             // 15: quorate.v1.RecordBatch
-	(*Producer)(nil),                // 16: quorate.v1.Producer
-	(*RecordSequence)(nil),          // 17: quorate.v1.RecordSequence
-	(*AppendConditions)(nil),        // 18: quorate.v1.AppendConditions
-	(*KeyCondition)(nil),            // 19: quorate.v1.KeyCondition
-	(*Packed)(nil),                  // 20: quorate.v1.Packed
-	(*AppendPart)(nil),              // 21: quorate.v1.AppendPart
-	(*AppendRequest)(nil),           // 22: quorate.v1.AppendRequest
-	(*AppendResponse)(nil),          // 23: quorate.v1.AppendResponse
-	(*AppendedPart)(nil),            // 24: quorate.v1.AppendedPart
-	(*AppendStreamRequest)(nil),     // 25: quorate.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),    // 26: quorate.v1.AppendStreamResponse
-	(*AppendMultiRequest)(nil),      // 27: quorate.v1.AppendMultiRequest
-	(*AppendMultiResponse)(nil),     // 28: quorate.v1.AppendMultiResponse
-	(*Stamp)(nil),                   // 29: quorate.v1.Stamp
-	(*LogInfo)(nil),                 // 30: quorate.v1.LogInfo
-	(*Ancestor)(nil),                // 31: quorate.v1.Ancestor
-	(*Attributes)(nil),              // 32: quorate.v1.Attributes
-	(*Attribute)(nil),               // 33: quorate.v1.Attribute
-	(*Retention)(nil),               // 34: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 35: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 36: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 37: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 38: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 39: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 40: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 41: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 42: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 43: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 44: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 45: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 46: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 47: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 48: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 49: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 50: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 51: quorate.v1.SetReadLevelResponse
-	(*SetAttributesRequest)(nil),    // 52: quorate.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),   // 53: quorate.v1.SetAttributesResponse
-	(*SetRetentionRequest)(nil),     // 54: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 55: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 56: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 57: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 58: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 59: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 60: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 61: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 62: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 63: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 64: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 65: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 66: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 67: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 68: quorate.v1.CursorInfo
-	(*CursorCommit)(nil),            // 69: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 70: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 71: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 72: quorate.v1.CommitCursorRequest
-	(*CommitCursorResponse)(nil),    // 73: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 74: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 75: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 76: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 77: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 78: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 79: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 80: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 81: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 82: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 83: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 84: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 85: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 86: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 87: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 88: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 89: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 90: quorate.v1.TailRequest
-	(*TailManyRequest)(nil),         // 91: quorate.v1.TailManyRequest
-	(*TaggedTail)(nil),              // 92: quorate.v1.TaggedTail
-	(*TailCredit)(nil),              // 93: quorate.v1.TailCredit
-	(*TailManyResponse)(nil),        // 94: quorate.v1.TailManyResponse
-	(*TailAnswer)(nil),              // 95: quorate.v1.TailAnswer
-	(*ReadResponse)(nil),            // 96: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 97: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 98: quorate.v1.Row
-	(*TableLimits)(nil),             // 99: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 100: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 101: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 102: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 103: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 104: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 105: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 106: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 107: quorate.v1.ScanTableResponse
-	(*DeleteRowsRequest)(nil),       // 108: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 109: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 110: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 111: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 112: quorate.v1.ErrorDetail
+	(ErrorReason)(0),                // 12: quorate.v1.ErrorReason
+	(ArchiveFailure)(0),             // 13: quorate.v1.ArchiveFailure
+	(*Record)(nil),                  // 14: quorate.v1.Record
+	(*Header)(nil),                  // 15: quorate.v1.Header
+	(*RecordBatch)(nil),             // 16: quorate.v1.RecordBatch
+	(*Producer)(nil),                // 17: quorate.v1.Producer
+	(*RecordSequence)(nil),          // 18: quorate.v1.RecordSequence
+	(*AppendConditions)(nil),        // 19: quorate.v1.AppendConditions
+	(*KeyCondition)(nil),            // 20: quorate.v1.KeyCondition
+	(*Packed)(nil),                  // 21: quorate.v1.Packed
+	(*AppendPart)(nil),              // 22: quorate.v1.AppendPart
+	(*AppendRequest)(nil),           // 23: quorate.v1.AppendRequest
+	(*AppendResponse)(nil),          // 24: quorate.v1.AppendResponse
+	(*AppendedPart)(nil),            // 25: quorate.v1.AppendedPart
+	(*AppendStreamRequest)(nil),     // 26: quorate.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),    // 27: quorate.v1.AppendStreamResponse
+	(*AppendMultiRequest)(nil),      // 28: quorate.v1.AppendMultiRequest
+	(*AppendMultiResponse)(nil),     // 29: quorate.v1.AppendMultiResponse
+	(*Stamp)(nil),                   // 30: quorate.v1.Stamp
+	(*LogInfo)(nil),                 // 31: quorate.v1.LogInfo
+	(*Ancestor)(nil),                // 32: quorate.v1.Ancestor
+	(*Attributes)(nil),              // 33: quorate.v1.Attributes
+	(*Attribute)(nil),               // 34: quorate.v1.Attribute
+	(*Retention)(nil),               // 35: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 36: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 37: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 38: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 39: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 40: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 41: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 42: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 43: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 44: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 45: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 46: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 47: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 48: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 49: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 50: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 51: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 52: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 53: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 54: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 55: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 56: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 57: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 58: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 59: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 60: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 61: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 62: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 63: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 64: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 65: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 66: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 67: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 68: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 69: quorate.v1.CursorInfo
+	(*CursorCommit)(nil),            // 70: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 71: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 72: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 73: quorate.v1.CommitCursorRequest
+	(*CommitCursorResponse)(nil),    // 74: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 75: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 76: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 77: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 78: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 79: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 80: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 81: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 82: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 83: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 84: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 85: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 86: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 87: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 88: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 89: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 90: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 91: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 92: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 93: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 94: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 95: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 96: quorate.v1.TailAnswer
+	(*ReadResponse)(nil),            // 97: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 98: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 99: quorate.v1.Row
+	(*TableLimits)(nil),             // 100: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 101: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 102: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 103: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 104: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 105: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 106: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 107: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 108: quorate.v1.ScanTableResponse
+	(*DeleteRowsRequest)(nil),       // 109: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 110: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 111: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 112: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 113: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
-	14,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
-	13,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
-	17,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
-	16,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
-	19,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
+	15,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
+	14,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
+	18,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
+	17,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
+	20,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
 	0,   // 5: quorate.v1.Packed.packing:type_name -> quorate.v1.Packing
-	13,  // 6: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
-	18,  // 7: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
-	20,  // 8: quorate.v1.AppendPart.packed:type_name -> quorate.v1.Packed
-	21,  // 9: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
+	14,  // 6: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
+	19,  // 7: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
+	21,  // 8: quorate.v1.AppendPart.packed:type_name -> quorate.v1.Packed
+	22,  // 9: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
 	1,   // 10: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
-	24,  // 11: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
-	29,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
-	22,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
-	23,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	112, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
-	21,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
+	25,  // 11: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
+	30,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
+	23,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
+	24,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
+	113, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	22,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	63,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
-	24,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
-	29,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	35,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	34,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	102, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	32,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
-	31,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
-	33,  // 26: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	64,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	25,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
+	30,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
+	36,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	35,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	103, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	33,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	32,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
+	34,  // 26: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
 	2,   // 27: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
 	4,   // 28: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	35,  // 29: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	34,  // 30: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	99,  // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	32,  // 32: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
-	30,  // 33: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	29,  // 34: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	80,  // 35: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	30,  // 36: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	83,  // 37: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	80,  // 38: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	30,  // 39: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	83,  // 40: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	29,  // 41: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	29,  // 42: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	29,  // 43: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	29,  // 44: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	35,  // 45: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	30,  // 46: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	29,  // 47: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	32,  // 48: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
-	30,  // 49: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
-	29,  // 50: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
-	34,  // 51: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	30,  // 52: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	29,  // 53: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	36,  // 29: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	35,  // 30: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	100, // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	33,  // 32: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	31,  // 33: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 34: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	81,  // 35: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	31,  // 36: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	84,  // 37: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	81,  // 38: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	31,  // 39: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	84,  // 40: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	30,  // 41: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 42: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 43: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 44: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	36,  // 45: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	31,  // 46: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 47: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	33,  // 48: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	31,  // 49: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 50: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	35,  // 51: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	31,  // 52: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 53: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
 	3,   // 54: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	56,  // 55: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	57,  // 56: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	60,  // 57: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	61,  // 58: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	29,  // 59: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	62,  // 60: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	62,  // 61: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	63,  // 62: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	29,  // 63: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	80,  // 64: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	68,  // 65: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	83,  // 66: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	57,  // 55: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	58,  // 56: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	61,  // 57: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	62,  // 58: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	30,  // 59: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	63,  // 60: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	63,  // 61: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	64,  // 62: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	30,  // 63: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	81,  // 64: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	69,  // 65: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	84,  // 66: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
 	3,   // 67: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	74,  // 68: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	75,  // 69: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	69,  // 70: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	69,  // 71: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	29,  // 72: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	75,  // 68: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	76,  // 69: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	70,  // 70: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	70,  // 71: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	30,  // 72: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	3,   // 73: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	56,  // 74: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	75,  // 75: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	68,  // 76: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	29,  // 77: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	29,  // 78: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	57,  // 74: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	76,  // 75: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	69,  // 76: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	30,  // 77: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 78: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	4,   // 79: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
 	5,   // 80: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	81,  // 81: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	82,  // 81: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
 	7,   // 82: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
 	6,   // 83: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	82,  // 84: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	35,  // 85: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	84,  // 86: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	80,  // 87: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	83,  // 84: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	36,  // 85: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	85,  // 86: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	81,  // 87: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
 	0,   // 88: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
-	87,  // 89: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	85,  // 90: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	104, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	89,  // 92: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	96,  // 93: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	112, // 94: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	88,  // 89: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	86,  // 90: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	105, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	90,  // 92: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	97,  // 93: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	113, // 94: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
 	8,   // 95: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	105, // 96: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	84,  // 97: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	80,  // 98: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	103, // 99: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	106, // 96: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	85,  // 97: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	81,  // 98: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	104, // 99: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
 	0,   // 100: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
-	92,  // 101: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
-	93,  // 102: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
-	90,  // 103: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
-	95,  // 104: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
-	96,  // 105: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	112, // 106: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
-	83,  // 107: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	97,  // 108: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	98,  // 109: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	16,  // 110: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	20,  // 111: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
-	13,  // 112: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	100, // 113: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	93,  // 101: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	94,  // 102: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	91,  // 103: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	96,  // 104: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	97,  // 105: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	113, // 106: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	84,  // 107: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	98,  // 108: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	99,  // 109: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	17,  // 110: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	21,  // 111: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	14,  // 112: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	101, // 113: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
 	9,   // 114: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	100, // 115: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	34,  // 116: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	99,  // 117: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	80,  // 118: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	83,  // 119: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	98,  // 120: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	80,  // 121: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	83,  // 122: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	98,  // 123: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	101, // 115: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	35,  // 116: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	100, // 117: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	81,  // 118: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	84,  // 119: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	99,  // 120: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	81,  // 121: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	84,  // 122: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	99,  // 123: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
 	1,   // 124: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	29,  // 125: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	99,  // 126: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	101, // 127: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	30,  // 128: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	29,  // 129: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 125: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	100, // 126: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	102, // 127: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	31,  // 128: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 129: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
 	11,  // 130: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
 	10,  // 131: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	82,  // 132: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	29,  // 133: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	83,  // 134: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	12,  // 135: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	36,  // 136: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	38,  // 137: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	40,  // 138: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	42,  // 139: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	44,  // 140: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	46,  // 141: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	50,  // 142: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	54,  // 143: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	52,  // 144: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	48,  // 145: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	22,  // 146: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	25,  // 147: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	27,  // 148: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	58,  // 149: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	64,  // 150: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	70,  // 151: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	66,  // 152: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	76,  // 153: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	72,  // 154: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	78,  // 155: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	85,  // 156: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	86,  // 157: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	90,  // 158: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	91,  // 159: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	104, // 160: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	106, // 161: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	110, // 162: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	108, // 163: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	37,  // 164: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	39,  // 165: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	41,  // 166: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	43,  // 167: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	45,  // 168: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	47,  // 169: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	51,  // 170: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	55,  // 171: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	53,  // 172: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	49,  // 173: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	23,  // 174: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	26,  // 175: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	28,  // 176: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	59,  // 177: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	65,  // 178: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	71,  // 179: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	67,  // 180: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	77,  // 181: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	73,  // 182: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	79,  // 183: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	96,  // 184: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	88,  // 185: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	96,  // 186: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	94,  // 187: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	105, // 188: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	107, // 189: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	111, // 190: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	109, // 191: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	164, // [164:192] is the sub-list for method output_type
-	136, // [136:164] is the sub-list for method input_type
-	136, // [136:136] is the sub-list for extension type_name
-	136, // [136:136] is the sub-list for extension extendee
-	0,   // [0:136] is the sub-list for field type_name
+	83,  // 132: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	30,  // 133: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	84,  // 134: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	13,  // 135: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	12,  // 136: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	37,  // 137: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	39,  // 138: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	41,  // 139: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	43,  // 140: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	45,  // 141: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	47,  // 142: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	51,  // 143: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	55,  // 144: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	53,  // 145: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	49,  // 146: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	23,  // 147: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	26,  // 148: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	28,  // 149: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	59,  // 150: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	65,  // 151: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	71,  // 152: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	67,  // 153: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	77,  // 154: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	73,  // 155: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	79,  // 156: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	86,  // 157: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	87,  // 158: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	91,  // 159: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	92,  // 160: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	105, // 161: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	107, // 162: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	111, // 163: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	109, // 164: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	38,  // 165: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	40,  // 166: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	42,  // 167: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	44,  // 168: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	46,  // 169: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	48,  // 170: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	52,  // 171: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	56,  // 172: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	54,  // 173: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	50,  // 174: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	24,  // 175: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	27,  // 176: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	29,  // 177: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	60,  // 178: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	66,  // 179: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	72,  // 180: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	68,  // 181: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	78,  // 182: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	74,  // 183: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	80,  // 184: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	97,  // 185: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	89,  // 186: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	97,  // 187: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	95,  // 188: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	106, // 189: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	108, // 190: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	112, // 191: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	110, // 192: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	165, // [165:193] is the sub-list for method output_type
+	137, // [137:165] is the sub-list for method input_type
+	137, // [137:137] is the sub-list for extension type_name
+	137, // [137:137] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -10009,7 +10121,7 @@ func file_quorate_v1_log_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
-			NumEnums:      13,
+			NumEnums:      14,
 			NumMessages:   100,
 			NumExtensions: 0,
 			NumServices:   1,
