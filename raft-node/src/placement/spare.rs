@@ -74,7 +74,24 @@ impl Placement {
         self.check_links(node, &mut groups).await;
         let reasons: BTreeSet<String> =
             groups.iter().flat_map(|group| stopping::why_needed(node, &group.voters)).collect();
+        let reasons = if reasons.is_empty() { self.unfit_others(node, &groups) } else { reasons };
         if reasons.is_empty() { Ok(()) } else { Err(reasons) }
+    }
+
+    /// Describes the voters that remain without `node`, and are unfit to lead. One that loses large
+    /// packets looks healthy until the group needs it for a large entry.
+    fn unfit_others(&self, node: NodeId, groups: &[Surveyed]) -> BTreeSet<String> {
+        let reports = self.builds.fitness.reports(self.client.me().node_id);
+        let mut reasons = BTreeSet::new();
+        for group in groups {
+            let voters: Vec<NodeId> = group.voters.iter().map(|voter| voter.id).collect();
+            for id in voters.iter().filter(|id| **id != node) {
+                if let Some(unfit) = reports.verdict(*id, &voters) {
+                    reasons.insert(format!("node {id} is unfit to lead, because {}", unfit.fault));
+                }
+            }
+        }
+        reasons
     }
 
     fn applied(&self, node: NodeId, group: GroupId) -> LogIndex {

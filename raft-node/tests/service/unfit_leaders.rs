@@ -14,7 +14,7 @@ use quorate_local::{
     until,
 };
 use quorate_proto::{
-    admin::v1::{Alarm, StatusRequest, TransferLeaderRequest},
+    admin::v1::{Alarm, DrainRequest, StatusRequest, TransferLeaderRequest},
     v1::{AppendConditions, Level, Role},
 };
 use quorate_raft_node::runtime::{self, Task};
@@ -188,6 +188,9 @@ async fn a_leader_that_clients_cannot_reach_gives_way_until_it_has_recovered() {
     let request = || TransferLeaderRequest { group: 0, to: old as u64 + 1 };
     let hand_back = async || cluster.admin(new).transfer_leader(request()).await;
     let refusal = hand_back().await.expect_err("it is unfit");
+    assert!(refusal.message().contains("unfit to lead"), "{refusal}");
+    let drain = cluster.admin(new).drain(DrainRequest::default()).await;
+    let refusal = drain.expect_err("the group can't rely on the old leader");
     assert!(refusal.message().contains("unfit to lead"), "{refusal}");
     proxies[old].reconnect();
     until(TIMEOUT, hand_back).await.expect("it has recovered");

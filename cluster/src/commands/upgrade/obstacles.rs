@@ -60,6 +60,7 @@ pub enum Obstacle {
     Drained(Member),
     /// It can't call the node with this id.
     Unreached(Member, u64),
+    Unfit(Member),
     NoCluster,
     NoLeader(Vec<u32>),
     TooFewVoters(Vec<u32>),
@@ -78,6 +79,7 @@ impl Obstacle {
             Self::Behind(..) => "replica_behind",
             Self::Drained(_) => "node_drained",
             Self::Unreached(..) => "node_unreached",
+            Self::Unfit(_) => "node_unfit",
             Self::NoCluster => "no_cluster",
             Self::NoLeader(_) => "no_leader",
             Self::TooFewVoters(_) => "too_few_voters",
@@ -104,6 +106,7 @@ impl Obstacle {
                 format!("Restart it, or end its drain: quorate node drain {} --end", node.id)
             }
             Self::Unreached(..) => "Repair the network between their peer ports.".to_owned(),
+            Self::Unfit(_) => "Fix the fault that its alarm names: quorate status".to_owned(),
             Self::NoCluster => "Start all initial nodes.".to_owned(),
             Self::NoLeader(_) => "Bring a majority of the voters back.".to_owned(),
             Self::TooFewVoters(_) => {
@@ -124,6 +127,7 @@ impl fmt::Display for Obstacle {
             Self::Damaged(node) => {
                 write!(f, "{node} has damaged or missing data, and might not start again")
             }
+            Self::Unfit(node) => write!(f, "{node} is unfit to lead"),
             Self::DiskFull(node) => write!(f, "the disk of {node} is full"),
             Self::DiskStalled(node) => write!(f, "the disk of {node} is stalled"),
             Self::Behind(node, groups) => {
@@ -253,7 +257,10 @@ fn of_node(
         unreached: node.unreached.clone(),
     };
     let member = Member::of(node);
-    Some(match voter.problem(&partners)? {
+    let Some(problem) = voter.problem(&partners) else {
+        return has_alarm(page, node, "node_unfit").then_some(Obstacle::Unfit(member));
+    };
+    Some(match problem {
         Problem::Down => Obstacle::Down(member),
         Problem::Stalled => Obstacle::DiskStalled(member),
         Problem::Drained => Obstacle::Drained(member),
@@ -334,7 +341,7 @@ mod tests {
             let found = after(healthy(3), |page| page.nodes[1].groups[0].age_ms = age_ms);
             assert_eq!(found, ["replica_behind"]);
         }
-        for name in ["data_damaged", "disk_full", "disk_stalled"] {
+        for name in ["data_damaged", "disk_full", "disk_stalled", "node_unfit"] {
             let alarm = Alarm { name: name.to_owned(), node: Some(2) };
             assert_eq!(after(healthy(3), |page| page.alarms.push(alarm)), [name]);
         }
