@@ -223,7 +223,8 @@ impl Alarms {
         self.causes = found
             .into_iter()
             .map(|(about, text)| {
-                let since = before.get(&about).map_or(now_ms, |(since, _)| *since);
+                // After the clock was set back, a beginning in the future would hide the alarm.
+                let since = before.get(&about).map_or(now_ms, |(since, _)| now_ms.min(*since));
                 (about, (since, text))
             })
             .collect();
@@ -334,6 +335,16 @@ mod tests {
         assert!(alarms.current().is_empty());
         alarms.update(6_000, down.evaluate());
         assert!(alarms.current().is_empty(), "it is a new one");
+    }
+
+    #[test]
+    fn a_clock_that_is_set_back_hides_no_alarm() {
+        let down = Facts { silent: vec![3], ..Facts::default() };
+        let mut alarms = Alarms::default();
+        for now_ms in [86_400_000, 1_000, 4_000] {
+            alarms.update(now_ms, down.evaluate());
+        }
+        assert_eq!(alarms.current().len(), 1);
     }
 
     #[test]
