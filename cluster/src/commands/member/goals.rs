@@ -23,7 +23,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(5);
 pub(super) struct Wanted {
     pub add: Option<NewMember>,
     pub remove: Vec<u64>,
-    /// How long a copy or a verification may take.
+    /// How long a copy or a verification may take in one group.
     pub within: Duration,
 }
 
@@ -52,7 +52,7 @@ impl Wanted {
             stepwise::run(self, groups).await?;
             return Ok(groups.iter().map(|group| first.sibling(group.number)).collect());
         }
-        let count = self.wait(first).await?;
+        let count = self.wait(first, self.within.saturating_mul(groups.len() as u32)).await?;
         Ok((0..count).map(|number| first.sibling(number)).collect())
     }
 
@@ -73,7 +73,7 @@ impl Wanted {
     }
 
     /// Returns the number of groups.
-    async fn wait(&self, first: &Group) -> Result<u32, Failure> {
+    async fn wait(&self, first: &Group, limit: Duration) -> Result<u32, Failure> {
         let began = Instant::now();
         let mut reported = began;
         let mut blocked_since: Option<Instant> = None;
@@ -97,7 +97,7 @@ impl Wanted {
                 }
             };
             let is_stuck = blocked_since.is_some_and(|since| since.elapsed() >= first.timeout);
-            if began.elapsed() >= self.within || is_stuck {
+            if began.elapsed() >= limit || is_stuck {
                 let waited = units::duration(Duration::from_secs(began.elapsed().as_secs()));
                 let what =
                     format!("the change is recorded, but not finished after {waited}: {obstacle}");
