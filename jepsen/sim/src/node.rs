@@ -89,7 +89,7 @@ pub(crate) fn uuid_of(node: HostId) -> [u8; 16] {
 
 /// The addresses of a node.
 pub(crate) fn address(node: HostId) -> NodeAddress {
-    NodeAddress { peer: format!("n{node}"), client: format!("n{node}") }
+    NodeAddress { peer: format!("n{node}:7201"), client: format!("n{node}:7101") }
 }
 
 impl Node {

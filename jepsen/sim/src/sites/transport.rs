@@ -83,7 +83,8 @@ impl Network {
         Fut: Future<Output = Served<A>> + Send + 'static,
     {
         let me = self.me;
-        let id = to.as_str().trim_start_matches("http://n").parse().expect("a node's address");
+        let (host, _port) = to.as_str().rsplit_once(':').expect("an address has a port");
+        let id = host.trim_start_matches("http://n").parse().expect("a node's address");
         let conn = world::open(me, id);
         let ((request, arriving), (answer, answers)) = (mpsc::unbounded(), mpsc::unbounded());
         let (broken, (abort, aborted)) = (answer.clone(), AbortHandle::new_pair());
