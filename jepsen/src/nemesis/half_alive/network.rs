@@ -117,16 +117,22 @@ pub async fn separate_followers(
     strike.site.machine(one).set_impaired(true);
     strike.trace.hit = vec![one, other];
     let links = around(&[one], &[other]);
-    if strike.length >= JUDGED && !strike.is_during_operation {
-        strike
-            .world
-            .rack
-            .network()?
-            .set(&links, &Condition { calls: gate, ..Condition::default() })?;
-        strike.begin();
-        check_drain_is_refused(strike, leader, [one, other]).await?;
+    if strike.length < JUDGED || strike.is_during_operation {
+        return cut(strike, &links, gate).await;
     }
-    cut(strike, &links, gate).await
+    let network = strike.world.rack.network()?;
+    let disturbed = |link: &Traffic| link.held_calls + link.reset;
+    let count = || anyhow::Ok(network.traffic(&links)?.iter().map(disturbed).sum::<u64>());
+    // The drain may take all of the fault's time, so the count begins before it.
+    let before = count()?;
+    network.set(&links, &Condition { calls: gate, ..Condition::default() })?;
+    strike.begin();
+    check_drain_is_refused(strike, leader, [one, other]).await?;
+    strike.last().await;
+    // Setting the links again clears the firewall's counters.
+    let after = count()?;
+    network.set(&links, &Condition::default())?;
+    Ok(Effect::new(after.saturating_sub(before), "calls held or reset"))
 }
 
 /// A voter is not safe to stop while two other voters are `apart`.
