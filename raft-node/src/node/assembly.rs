@@ -21,11 +21,7 @@ use quorate_state_machine::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Fatal, dead_leaders,
-    groups::{Groups, Parts},
-    service,
-};
+use super::{Fatal, dead_leaders, groups::Groups, parts::Parts, service};
 use crate::{
     api::{
         access::{self, Access, AccessSettings},

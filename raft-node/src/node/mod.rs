@@ -3,6 +3,7 @@
 //! - `running_node`: opens the node's files, in order: identity and lock, Raft log, states.
 //! - `assembly`: wires together the parts of a node; the simulation of whole clusters uses it as well.
 //! - `groups`: starts and stops its groups; `hosting`: which of them should run here.
+//! - `parts`: builds a replica; `open_state`: opens its state; `proposing`: starts the tasks of its leadership.
 //! - `unopened`: the replicas that wait for a repair; `without_first`: the node while that of group 0 waits.
 //! - `bootstrap`: creates the cluster at its first start; `arrival`: logs the progress of a new node.
 //! - `rebuild`: discards the node's data, and gets a new place.
@@ -35,8 +36,11 @@ mod log_space;
 mod metrics;
 mod missing_groups;
 mod neighbours;
+mod open_state;
 mod other_nodes;
 mod overview;
+mod parts;
+mod proposing;
 mod readiness;
 pub mod rebuild;
 mod running_node;

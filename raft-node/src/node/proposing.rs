@@ -1,0 +1,62 @@
+//! The tasks with which a leader proposes commands of its own, such as retention and expiry.
+
+use std::sync::Arc;
+
+use super::{groups::Groups, parts::Parts};
+use crate::{
+    api::access,
+    raft::{compaction::LogSize, log_storage::RaftLog},
+    replicas::Replica,
+    runtime,
+    write::{compaction::Compactor, expiry::Expirer, retention, splits::Finisher},
+};
+
+impl<L: RaftLog + LogSize> Groups<L> {
+    /// Starts the tasks that propose commands of their own while the replica leads.
+    pub(super) fn start_proposing(&self, replica: &Replica) {
+        let (Parts { edge, metrics, .. }, context) = (&self.parts, &self.context);
+        let (group, proposer, admission) = (replica.group(), &replica.proposer, &context.admission);
+        let retention = retention::run(
+            group.clone(),
+            proposer.clone(),
+            admission.clone(),
+            replica.stamps.clone(),
+            metrics.clone(),
+        );
+        let compactor = Compactor {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            disk: context.disk.clone(),
+            stamps: replica.stamps.clone(),
+        };
+        let expirer = Expirer {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            disk: context.disk.clone(),
+            stamps: replica.stamps.clone(),
+            metrics: metrics.clone(),
+        };
+        let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());
+        let splits = Finisher {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            check_every: self.parts.settings.release_interval,
+            local: Box::new({
+                let replicas = Arc::downgrade(&context.replicas);
+                move |id| Some(replicas.upgrade()?.get(id).ok()?.group().clone())
+            }),
+        };
+        replica.own([
+            runtime::spawn(splits.run()),
+            runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
+            edge.spawn(retention),
+            edge.spawn(compactor.run()),
+            edge.spawn(expirer.run()),
+            runtime::spawn(levels),
+            runtime::spawn(access::copy_to(context.clone(), group.clone(), proposer.clone())),
+        ]);
+    }
+}
