@@ -193,7 +193,8 @@ impl Admin {
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
     /// - [`Invalid`](crate::ErrorKind::Invalid) as for [`Self::add_learner`] and
     ///   [`Self::change_members`]
-    /// - [`Conflict`](crate::ErrorKind::Conflict) with placement; use [`Self::change_placement`]
+    /// - [`Conflict`](crate::ErrorKind::Conflict) with placement, if too few nodes would be left, a
+    ///   member would become a read replica, or a goal is withdrawn
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run version 0.10.0
     pub async fn set_member_goals(&self, request: wire::SetMemberGoalsRequest) -> Result<Members> {
         Ok(call!(self.set_member_goals(request))?.members.unwrap_or_default())
