@@ -95,12 +95,13 @@ pub struct Listed {
     /// Never in group 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placed: Option<Placed>,
-    /// Only in group 0, without placement, and from format level 15 on.
+    /// Only in group 0, and from format level 15 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<Goal>,
 }
 
-/// What the operator wants of a member. It is recorded until all groups comply (docs/adr/0009).
+/// What the operator wants of a member. It is recorded until all groups comply, or until the
+/// placement map has it (docs/adr/0009).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Goal {

@@ -243,3 +243,61 @@ fn placement_is_not_enabled_before_a_learner_has_caught_up() {
     insist(&cluster, "placement enable");
     assert_eq!(placement(&cluster)["nodes"][3]["duty"], "read-replica");
 }
+
+/// Starts node 4, and kills the command that adds it as soon as its entry is committed. Then all
+/// nodes crash, and start again.
+fn interrupt_with_node_4(cluster: &mut Cluster, line: &str) {
+    cluster.prepare_node(4);
+    cluster.start_node(4);
+    let at = place(cluster, 4);
+    let start = || Guard(cluster.command(&with_place(&words(line), &at)).spawn().unwrap());
+    let mut command = start();
+    cluster.wait("the change is recorded", |c| {
+        // It is refused until the new node listens.
+        if command.0.try_wait().unwrap().is_some_and(|status| !status.success()) {
+            command = start();
+        }
+        let log = |node| fs::read_to_string(c.path(&format!("node{node}.log"))).unwrap();
+        (1..=3).any(|node| log(node).contains("the members' goals were changed"))
+    });
+    drop(command);
+    (1..=4).for_each(|node| cluster.kill_node(node));
+    (1..=4).for_each(|node| cluster.start_node(node));
+    insist(cluster, "placement --wait 60s");
+}
+
+#[test]
+fn a_replacement_outlasts_its_command_and_a_crash_of_all_nodes() {
+    let mut cluster = placed(3, 600);
+    interrupt_with_node_4(&mut cluster, "member replace 3 4");
+    assert_eq!(voters(&cluster), [1, 2, 4]);
+    cluster.wait("node 3 has left", |c| placement(c)["nodes"][2]["node"] == 4);
+    assert_eq!(cluster.ok(&words("read l --timeout 60s")), "kept\n");
+    cluster.ok(&with_place(&words("member replace 3 4 --timeout 60s"), &place(&cluster, 4)));
+}
+
+#[test]
+fn a_new_read_replica_outlasts_its_command_and_a_crash_of_all_nodes() {
+    let mut cluster = placed(3, 600);
+    interrupt_with_node_4(&mut cluster, "member add 4 --read-replica");
+    assert_eq!(placement(&cluster)["nodes"][3]["duty"], "read-replica");
+    cluster.wait("its replica", |c| placement(c)["nodes"][3]["groups"] == json!([1]));
+    assert_eq!(voters(&cluster), [1, 2, 3]);
+}
+
+#[test]
+fn a_refused_change_marks_no_node_and_a_removal_can_be_taken_back() {
+    let cluster = placed(4, 600);
+    let is_any_leaving = || cluster.ok(&words("placement --timeout 60s")).contains("leaving");
+    let said = cluster.fails(&with_place(&words("member replace 3 5"), &place(&cluster, 5)), 1);
+    assert!(said.contains("no node answers"), "{said}");
+    assert!(cluster.fails(&words("member remove 3 4"), 1).contains("Add a node first"));
+    assert!(!is_any_leaving());
+
+    cluster.ok(&words("placement pause"));
+    let node = voters(&cluster)[0];
+    cluster.fails(&words(&format!("member remove {node}")), 3);
+    assert!(is_any_leaving());
+    cluster.ok(&with_place(&words(&format!("member add {node}")), &place(&cluster, node)));
+    assert!(!is_any_leaving());
+}

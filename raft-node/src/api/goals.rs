@@ -1,11 +1,11 @@
-//! `SetMemberGoals` and `GetMemberGoals`. The controller (`crate::placement::goals`) does the rest.
+//! `SetMemberGoals` and `GetMemberGoals`. The controller (`crate::placement`) does the rest.
 
 use std::collections::BTreeSet;
 
 use quorate_proto::{
     admin::v1::{
-        GetMemberGoalsResponse, MemberGoal, MembersResponse, NewMember, SetMemberGoalsRequest,
-        member_goal::Kind,
+        GetMemberGoalsResponse, MemberGoal, MembersResponse, NewMember, NodeDuty, PlacementMap,
+        SetMemberGoalsRequest, member_goal::Kind,
     },
     v1::{Effect, ErrorKind},
 };
@@ -17,27 +17,32 @@ use super::{
     context::{Context, Deadline},
     errors::ApiError,
     members::{self, amend},
-    placement::{check_disabled, check_leader},
+    placement::{check_disabled, check_leader, note_removals, set_duty, set_leaving},
     read,
 };
 use crate::{
     member::{Goal, NodeId},
     membership::change::{Change, Member, Members, Refusal},
+    placement::duties,
     raft::members::ChangeFailure,
     replicas::FIRST,
 };
 
-/// Whether changes of members are recorded as goals. With placement, the map has them.
-pub(super) fn are_recorded(context: &Context) -> bool {
+/// Whether the format level lets group 0 record goals.
+fn are_supported(context: &Context) -> bool {
     context.replicas.first().group().state().level() >= FormatLevel::SERVICE
-        && context.replicas.placement().is_none()
 }
 
-/// The committed members of group 0, on its leader, in a cluster without placement.
+/// Whether a join is recorded as a goal. With placement it needs none, because every new member of
+/// group 0 gets its share.
+pub(super) fn are_recorded(context: &Context) -> bool {
+    are_supported(context) && context.replicas.placement().is_none()
+}
+
+/// The committed members of group 0, on its leader.
 async fn committed(context: &Context, deadline: Deadline) -> Result<Members, ApiError> {
     check_leader(context)?;
     read::view(context, FIRST, None, deadline).await?;
-    check_disabled(context)?;
     let first = context.replicas.first().group();
     let applied = || {
         // In this order, so that the members can't be from an entry that is truncated later.
@@ -57,6 +62,19 @@ fn kind(goal: Goal) -> Kind {
     }
 }
 
+/// Refuses a request that contradicts itself.
+fn check_request(request: &SetMemberGoalsRequest) -> Result<(), ApiError> {
+    match &request.add {
+        Some(new) if request.remove.contains(&new.node_id) => {
+            Err(ChangeFailure::Refused(Refusal::Both(new.node_id)).into())
+        }
+        Some(new) if new.read_replica && !request.remove.is_empty() => Err(ApiError::invalid(
+            "a read replica can't replace a node. Add and remove with separate requests",
+        )),
+        _ => Ok(()),
+    }
+}
+
 impl Admin {
     pub(super) async fn goals(
         &self,
@@ -64,6 +82,7 @@ impl Admin {
     ) -> Result<GetMemberGoalsResponse, ApiError> {
         let context = &self.context;
         let members = committed(context, deadline).await?;
+        check_disabled(context)?;
         let mut obstacles = context.placement.obstacles.lock().0.clone();
         let mut goals = Vec::new();
         for (node, member) in &members.nodes {
@@ -88,14 +107,16 @@ impl Admin {
         let context = &self.context;
         let first = context.replicas.first().group();
         let mut before = committed(context, deadline).await?;
-        if !are_recorded(context) {
+        if !are_supported(context) {
             return Err(ApiError::unsupported(format!(
                 "goals for members need format level {}. Nothing was changed. Until the upgrade \
-                 is complete, change each group with AddLearner and ChangeMembers",
+                 is complete, use AddLearner, and ChangeMembers or ChangePlacement",
                 FormatLevel::SERVICE
             )));
         }
-        if before.changing {
+        let is_placed = context.replicas.placement().is_some();
+        // Placement completes its own changes, in which voters stay as learners.
+        if before.changing && !is_placed {
             // Its leader may have been lost, and the list can't be amended before it is complete.
             let complete = async {
                 let plan = first.plan_change(&Change::default()).await?;
@@ -104,6 +125,9 @@ impl Admin {
             before = deadline.run(complete, Effect::None).await?;
         }
         let wanted = deadline.run(self.with_goals(before.clone(), &request), Effect::None).await?;
+        if is_placed {
+            note_removals(context, &request.remove);
+        }
         // A repeated request writes nothing, because that would restart a verification of group 0.
         if wanted == before {
             return Ok(MembersResponse { members: Some(members::wire(context, before)) });
@@ -111,7 +135,6 @@ impl Admin {
         let wanted = &wanted;
         let request = &request;
         let record = amend(context, |now| async move {
-            check_disabled(context)?;
             match now.log_index == wanted.log_index {
                 true => Ok((wanted.clone(), ())),
                 false => Ok((self.with_goals(now, request).await?, ())),
@@ -130,6 +153,10 @@ impl Admin {
         mut members: Members,
         request: &SetMemberGoalsRequest,
     ) -> Result<Members, ApiError> {
+        check_request(request)?;
+        if let Some(map) = self.context.replicas.placement() {
+            return self.with_goals_for_map(members, &map, request).await;
+        }
         for node in &request.withdraw {
             members.set_goal(*node, members.goal(*node).map(|_| Goal::Withdrawn));
         }
@@ -138,15 +165,13 @@ impl Admin {
             members.set_goal(*node, Some(departure));
         }
         match &request.add {
-            Some(new) if request.remove.contains(&new.node_id) => {
-                return Err(ChangeFailure::Refused(Refusal::Both(new.node_id)).into());
+            Some(new) if new.keep_goal && members.goal(new.node_id).is_some() => {}
+            Some(new) => {
+                self.admit(&mut members, new).await?;
+                let only_reads = new.read_replica && !members.nodes[&new.node_id].voter;
+                members
+                    .set_goal(new.node_id, Some(if only_reads { Goal::Read } else { Goal::Vote }));
             }
-            Some(new) if new.read_replica && !request.remove.is_empty() => {
-                return Err(ApiError::invalid(
-                    "a read replica can't replace a node. Add and remove with separate requests",
-                ));
-            }
-            Some(new) => self.admit(&mut members, new).await?,
             None if request.remove.is_empty() => {}
             None => {
                 // Earlier removals count too. Each group checks again when its turn comes.
@@ -157,19 +182,43 @@ impl Admin {
         Ok(members)
     }
 
+    /// The same with placement, whose rules for duties apply. Only a node whose duty changes gets a
+    /// goal. `stored` must have been read after `members`, so that it has the goals that were cleared.
+    async fn with_goals_for_map(
+        &self,
+        mut members: Members,
+        stored: &PlacementMap,
+        request: &SetMemberGoalsRequest,
+    ) -> Result<Members, ApiError> {
+        if !request.withdraw.is_empty() {
+            check_disabled(&self.context)?;
+        }
+        let current = duties::with_goals(stored, &members);
+        let mut wanted = current.clone();
+        match &request.add {
+            Some(new) if new.keep_goal && members.nodes.contains_key(&new.node_id) => {}
+            Some(new) => {
+                let duty = if new.read_replica { NodeDuty::Read } else { NodeDuty::Store };
+                set_duty(&mut wanted, &members, new.node_id, duty)?;
+                self.admit(&mut members, new).await?;
+            }
+            None => {}
+        }
+        set_leaving(&self.context, &mut wanted, &members, &request.remove)?;
+        for node in wanted.nodes.iter().filter(|node| node.duty() != current.duty(node.node_id)) {
+            members.set_goal(node.node_id, Some(duties::goal_for(node.duty())));
+        }
+        Ok(members)
+    }
+
     /// Puts a node into the list of group 0, if it may be added and answers.
     async fn admit(&self, list: &mut Members, new: &NewMember) -> Result<(), ApiError> {
         let id = new.node_id;
         let address = members::new_node(id, new.peer_address.clone(), new.client_address.clone())?;
-        if new.keep_goal && list.goal(id).is_some() {
-            return Ok(());
-        }
         if self.context.replicas.first().group().expects(id, &address, self.was_removed(id))? {
             self.meet(id, &address).await?;
         }
-        let member =
-            list.nodes.entry(id).or_insert_with(|| Member { address, ..Member::default() });
-        member.goal = Some(if new.read_replica && !member.voter { Goal::Read } else { Goal::Vote });
+        list.nodes.entry(id).or_insert_with(|| Member { address, ..Member::default() });
         Ok(())
     }
 

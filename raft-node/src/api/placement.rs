@@ -22,7 +22,7 @@ use crate::{
         caught_up,
         change::{self, Member, Members, Refusal},
     },
-    placement::{begin_move, next_revision},
+    placement::{begin_move, duties, next_revision},
     raft::{group::Role, members::ChangeFailure},
     replicas::FIRST,
     runtime,
@@ -96,9 +96,11 @@ pub(super) async fn change(
         .ok_or_else(|| ApiError::invalid("the request has no change that this release knows"))?;
     check_leader(context)?;
     read::view(context, FIRST, None, deadline).await?;
+    if context.replicas.placement().is_some() {
+        goals_stored(context, deadline).await?;
+    }
     let stored = context.replicas.placement();
-    let mut members = context.replicas.first().group().members();
-    members.nodes.entry(context.node_id).and_modify(|me| me.heard = Some(Duration::ZERO));
+    let members = hearing_itself(context, context.replicas.first().group().members());
     let mut map = match (&stored, change) {
         (Some(stored), _) => (**stored).clone(),
         (None, Change::Replicas(_)) => {
@@ -124,11 +126,49 @@ pub(super) async fn change(
     }
     if let Change::Duty(SetDuty { node_id, .. }) = change
         && map.duty(node_id) == NodeDuty::Leave
-        && members.nodes.get(&node_id).is_some_and(is_down)
     {
-        context.placement.removed_while_down.lock().insert(node_id);
+        note_removals(context, &[node_id]);
     }
     Ok(ChangePlacementResponse { map: Some(map) })
+}
+
+/// Waits until the map has the goals that were recorded earlier. They would overwrite a later duty.
+async fn goals_stored(context: &Context, deadline: Deadline) -> Result<(), ApiError> {
+    let stored = async {
+        while context.replicas.first().group().members().open_goals().next().is_some() {
+            runtime::sleep(POLL).await;
+            check_leader(context)?;
+        }
+        Ok(())
+    };
+    deadline.run(stored, Effect::None).await
+}
+
+/// Tells the controller not to wait for those of the `leaving` nodes that are down.
+pub(super) fn note_removals(context: &Context, leaving: &[NodeId]) {
+    let members = hearing_itself(context, context.replicas.first().group().members());
+    let down = leaving.iter().copied().filter(|node| members.nodes.get(node).is_some_and(is_down));
+    context.placement.removed_while_down.lock().extend(down);
+}
+
+/// Marks nodes as leaving, unless too few would be left.
+pub(super) fn set_leaving(
+    context: &Context,
+    map: &mut PlacementMap,
+    members: &Members,
+    leaving: &[NodeId],
+) -> Result<(), ApiError> {
+    let members = hearing_itself(context, members.clone());
+    // Running nodes have the stricter limit, and come last so that it counts all the others.
+    let mut leaving = leaving.to_vec();
+    leaving.sort_by_key(|node| !members.nodes.get(node).is_some_and(is_down));
+    leaving.into_iter().try_for_each(|node| set_duty(map, &members, node, NodeDuty::Leave))
+}
+
+/// A leader gets no answers from itself, and would count as down.
+fn hearing_itself(context: &Context, mut members: Members) -> Members {
+    members.nodes.entry(context.node_id).and_modify(|me| me.heard = Some(Duration::ZERO));
+    members
 }
 
 fn is_down(member: &Member) -> bool {
@@ -193,7 +233,7 @@ fn first_map(context: &Context, members: &Members) -> PlacementMap {
 }
 
 fn edit(map: &mut PlacementMap, members: &Members, change: Change) -> Result<(), ApiError> {
-    let stores = members.nodes.keys().filter(|node| map.duty(**node) == NodeDuty::Store).count();
+    let stores = count_stores(map, members);
     match change {
         Change::Replicas(replicas @ (3 | 5)) if stores < replicas as usize => {
             return Err(conflict(format!(
@@ -206,7 +246,12 @@ fn edit(map: &mut PlacementMap, members: &Members, change: Change) -> Result<(),
         }
         Change::Paused(paused) => map.paused = paused,
         Change::MoveReplica(request) => move_replica(map, members, request)?,
-        Change::Duty(request) => set_duty(map, members, stores, request)?,
+        Change::Duty(SetDuty { node_id, duty }) => {
+            let wanted = NodeDuty::try_from(duty).map_err(|_| {
+                ApiError::unsupported(format!("this node does not know duty {duty}"))
+            })?;
+            set_duty(map, members, node_id, wanted)?;
+        }
         Change::Cancel(group) => {
             check_group(map, group)?;
             map.groups[group as usize - 1]
@@ -280,16 +325,22 @@ fn move_replica(
     )))
 }
 
-fn set_duty(
+/// The number of members that can have voters.
+fn count_stores(map: &PlacementMap, members: &Members) -> usize {
+    members.nodes.keys().filter(|node| map.duty(**node) == NodeDuty::Store).count()
+}
+
+/// Gives a node a duty, if it may have it.
+pub(super) fn set_duty(
     map: &mut PlacementMap,
     members: &Members,
-    stores: usize,
-    SetDuty { node_id, duty }: SetDuty,
+    node_id: NodeId,
+    wanted: NodeDuty,
 ) -> Result<(), ApiError> {
-    let wanted = NodeDuty::try_from(duty)
-        .map_err(|_| ApiError::unsupported(format!("this node does not know duty {duty}")))?;
-    let (member, now, replicas) =
-        (members.nodes.get(&node_id), map.duty(node_id), map.replicas as usize);
+    let member = members.nodes.get(&node_id);
+    let now = map.duty(node_id);
+    let replicas = map.replicas as usize;
+    let stores = count_stores(map, members);
     if wanted == now || (member.is_none() && wanted == NodeDuty::Leave) {
         return Ok(());
     } else if let Some(member) = member.filter(|_| now == NodeDuty::Store) {
@@ -301,19 +352,15 @@ fn set_duty(
             )));
         } else if stores + usize::from(is_down) <= replicas {
             return Err(conflict(format!(
-                "each group has {replicas} replicas, and only {} nodes would be left for them. Add a node first",
+                "each group has {replicas} replicas, and at most {} nodes would be left for them; \
+                 nothing was changed. Add a node first",
                 stores - 1
             )));
         }
     }
-    match map.nodes.binary_search_by_key(&node_id, |node| node.node_id) {
-        Ok(at) => map.nodes[at].duty = duty,
-        Err(at) if map.nodes.len() < MAX_NODES => {
-            map.nodes.insert(at, PlacedNode { node_id, zone: String::new(), duty })
-        }
-        Err(_) => {
-            return Err(ApiError::invalid(format!("at most {MAX_NODES} nodes can be declared")));
-        }
+    if map.nodes.len() >= MAX_NODES && map.nodes.iter().all(|node| node.node_id != node_id) {
+        return Err(ApiError::invalid(format!("at most {MAX_NODES} nodes can be declared")));
     }
+    duties::assign(map, node_id, wanted);
     Ok(())
 }

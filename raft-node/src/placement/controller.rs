@@ -12,7 +12,7 @@ use quorate_proto::{
 use quorate_state_machine::command::Command;
 
 use super::{
-    Placement, Survey, agent, first_group,
+    Placement, Survey, agent, duties, first_group,
     freeing::Freeing,
     holds::Changes,
     lease::Leases,
@@ -137,6 +137,10 @@ impl<'a> Controller<'a> {
         let first = placement.replicas.first().group();
         let stored = placement.replicas.placement().context("group 0 has no map")?;
         let members = first.members();
+        if members.open_goals().next().is_some() {
+            self.store_goals(&members).await?;
+            return Ok(AFTER_CHANGE);
+        }
         let survey = self.survey(&members, &stored).await?;
 
         let mut map = (*stored).clone();
@@ -198,6 +202,26 @@ impl<'a> Controller<'a> {
             (false, true) => WHILE_MOVING,
             (false, false) => IDLE,
         })
+    }
+
+    /// Stores the members' goals in the map as duties, and then clears them.
+    async fn store_goals(&self, members: &Members) -> anyhow::Result<()> {
+        let placement = self.placement;
+        if members.changing {
+            // The list can't be amended before its change is complete.
+            let first = placement.replicas.first().group().clone();
+            let complete = first_group::step(&placement.client, first, members.clone(), None, None);
+            let completed = runtime::timeout(COMMIT_WITHIN, complete).await;
+            return completed.map_err(|_| anyhow!("a change of group 0 takes long"))?.map(drop);
+        }
+        placement.confirm_goals(members).await.context("group 0")?;
+        let stored = placement.replicas.placement().context("group 0 has no map")?;
+        let mut map = duties::with_goals(&stored, members);
+        if map != *stored {
+            self.store(&mut map).await.context("the map may not have been stored")?;
+        }
+        let nodes: Vec<NodeId> = members.open_goals().map(|(node, _)| node).collect();
+        placement.clear_goals(members, &nodes).await
     }
 
     /// Collects reports, and notes which nodes are silent. It waits for those only now and then,

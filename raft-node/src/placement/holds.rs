@@ -7,8 +7,8 @@ use quorate_proto::admin::v1::{MoveReason, NodeDuty, PlacementMap};
 use super::plan::{Health, Node};
 use crate::{member::NodeId, runtime::Instant};
 
-/// Nodes that are removed together are marked one after the other. Their replicas stay for this
-/// long after the last one, so that none moves to a node that is about to leave.
+/// `ChangePlacement` marks nodes that are removed together one after the other. Their replicas stay
+/// for this long after the last one, so that none moves to a node that is about to leave.
 const MORE_REMOVALS_WITHIN: Duration = Duration::from_secs(1);
 
 /// A value, and since when it has been the same.

@@ -7,6 +7,7 @@
 //! - `steps`: the next step of one group. Pure.
 //! - `controller`: the rounds of the leader of group 0; `first_group`: the members of that group.
 //! - `goals`: its rounds while every group is on every node, and there is no map.
+//! - `duties`: how the members' goals get into the map.
 //! - `map`: what a round reads from the map, and writes to it.
 //! - `holds`: when possible moves have to wait.
 //! - `progress`: which moves are stuck; `setbacks`: those that were given up.
@@ -20,6 +21,7 @@
 
 mod agent;
 mod controller;
+pub(crate) mod duties;
 mod first_group;
 mod freeing;
 pub(crate) mod goals;

@@ -1,4 +1,4 @@
-//! Has a change of members recorded in a cluster without placement, and waits for it.
+//! Has a change of members recorded. Without placement, it also waits for the goals.
 
 use std::time::{Duration, Instant};
 
@@ -49,11 +49,22 @@ impl Wanted {
         // therefore can't get a goal.
         let is_stray = |node: &u64| !is_in(*node)(&members[0]) && members.iter().any(is_in(*node));
         if self.remove.iter().any(is_stray) || !self.record(first).await? {
-            stepwise::run(self, groups).await?;
+            stepwise::change_groups(self, groups).await?;
             return Ok(groups.iter().map(|group| first.sibling(group.number)).collect());
         }
         let count = self.wait(first, self.within.saturating_mul(groups.len() as u32)).await?;
         Ok((0..count).map(|number| first.sibling(number)).collect())
+    }
+
+    /// With placement: returns when the cluster has the change, and a new node has caught up with
+    /// group 0. The replicas move afterwards.
+    pub(super) async fn hand_to_placement(&self, first: &Group) -> Result<(), Failure> {
+        if !self.record(first).await? {
+            return stepwise::change_duties(self, first).await;
+        }
+        let Some(new) = &self.add else { return Ok(()) };
+        let caught_up = first.wait_until_caught_up(new.node_id, self.within).await;
+        caught_up.map_err(|failure| failure.at("the change is recorded, but not finished"))
     }
 
     /// Returns false if the cluster's release or format level has no goals.

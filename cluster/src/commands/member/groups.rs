@@ -1,10 +1,13 @@
 //! Requests to the leader of one group.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use quorate_client::{
     Admin, Client, Effect, Error, ErrorKind, Members, PlanSplitsResponse,
-    placement::{self, GetPlacementResponse, NodeDuty, PlacementMap, SetDuty},
+    placement::{self, GetPlacementResponse, PlacementMap},
 };
 use quorate_kit::{
     exit::Failure,
@@ -34,7 +37,7 @@ pub struct Leader {
     /// Its commit index.
     committed: u64,
     /// For each other node, the log index up to which its log matches.
-    pub(super) matched: Vec<(u64, u64)>,
+    pub(super) matched: BTreeMap<u64, u64>,
 }
 
 /// The result of asking for the placement once.
@@ -185,19 +188,6 @@ impl Group {
         }
     }
 
-    /// Marks nodes as leaving; for group 0. The requests follow each other without a pause, so
-    /// that the cluster plans for all of them together.
-    pub async fn mark_leaving(&self, nodes: &[u64]) -> Result<(), Failure> {
-        let mark = async |leader: &Leader| {
-            for node_id in nodes.iter().copied() {
-                let duty = SetDuty { node_id, duty: NodeDuty::Leave.into() };
-                leader.admin.change_placement(placement::Change::Duty(duty)).await?;
-            }
-            Ok(())
-        };
-        self.ask_leader(mark).await
-    }
-
     /// Changes the placement; for group 0.
     pub async fn change_placement(
         &self,
@@ -212,13 +202,6 @@ impl Group {
         self.ask_leader(prefer).await.map(|_| ())
     }
 
-    /// Adds `node` as a learner, unless it is a member.
-    pub async fn add_learner(&self, node: u64, peer: &str, client: &str) -> Result<(), Failure> {
-        let add =
-            async |leader: &Leader| leader.admin.add_learner(self.number, node, peer, client).await;
-        self.ask_leader(add).await.map(|_| ())
-    }
-
     /// Waits until `node` has what the leader had committed at the previous check. The leader
     /// checks that again.
     pub async fn wait_until_caught_up(&self, node: u64, timeout: Duration) -> Result<(), Failure> {
@@ -227,7 +210,10 @@ impl Group {
         let end = Instant::now() + timeout;
         loop {
             let leader = self.leader().await?;
-            let matched = leader.matched.iter().find(|(id, _)| *id == node).map_or(0, |(_, m)| *m);
+            if leader.id == node {
+                return Ok(());
+            }
+            let matched = leader.matched.get(&node).copied().unwrap_or(0);
             if matched > 0
                 && matched >= committed.replace(leader.committed).unwrap_or(leader.committed)
             {

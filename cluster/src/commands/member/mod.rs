@@ -1,8 +1,8 @@
 //! `quorate member`: the nodes of the cluster.
 //!
-//! A command has its change recorded in group 0, and waits while the cluster carries it out: as the
-//! members' goals ([`goals`]), or in the map of a cluster with placement ([`placed`]). Below format
-//! level 15, the command itself changes one group after the other ([`stepwise`]).
+//! A command has its change recorded in group 0 as the members' goals ([`goals`]), and waits while the
+//! cluster carries it out. With placement, it watches the moves ([`placed`]). Below format level 15,
+//! the command takes the steps itself ([`stepwise`]).
 
 mod drain;
 mod goals;
@@ -153,14 +153,17 @@ fn voter(node_id: u64, peer: &str, client: &str) -> NewMember {
     NewMember { node_id, peer_address, client_address, ..NewMember::default() }
 }
 
-async fn add(args: &AddArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let groups = groups(global, output).await?;
+fn addition(args: &AddArgs) -> Wanted {
     let new = NewMember {
         read_replica: args.learner,
         ..voter(args.id, &args.node.peer, &args.node.client)
     };
-    let wanted = Wanted { add: Some(new), remove: Vec::new(), within: args.node.catch_up_timeout };
-    let groups = wanted.carry_out(&groups).await?;
+    Wanted { add: Some(new), remove: Vec::new(), within: args.node.catch_up_timeout }
+}
+
+async fn add(args: &AddArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    let groups = groups(global, output).await?;
+    let groups = addition(args).carry_out(&groups).await?;
     let what = if args.learner { "a learner" } else { "a voter" };
     done(output, args.id, &groups, &format!("is now {what} in"))
 }

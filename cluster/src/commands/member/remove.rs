@@ -5,10 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{
-    Member,
-    placement::{GetPlacementResponse, NodeDuty, PlacementMap},
-};
+use quorate_client::{Member, placement::GetPlacementResponse};
 use quorate_kit::{exit::Failure, options::Global, output::Output};
 use quorate_proto::zones::CriticalZones;
 
@@ -21,8 +18,8 @@ use crate::{
 pub(super) async fn run(args: &RemoveArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let ids = Vec::from_iter(BTreeSet::from_iter(args.ids.iter().copied()));
     let mut groups = groups(global, output).await?;
-    let map = groups[0].leader().await?.placement;
-    if map.is_some() {
+    let is_placed = groups[0].leader().await?.placement.is_some();
+    if is_placed {
         groups.truncate(1);
     }
     // A node may be missing from some groups, if an earlier run was interrupted.
@@ -31,17 +28,14 @@ pub(super) async fn run(args: &RemoveArgs, global: &Global, output: Output) -> R
         return Err(no_such_member(*unknown, &members));
     }
     groups[0].warn_of_damage().await;
-    let zones = match &map {
-        Some(map) => {
-            check_enough_remain(&ids, &members[0], map)?;
-            hand_on(&groups[0], &ids, args.catch_up_timeout, output).await?
-        }
-        None => {
-            let zones = zones_without(&groups, &members, &ids)?;
-            let wanted = Wanted { add: None, remove: ids.clone(), within: args.catch_up_timeout };
-            groups = wanted.carry_out(&groups).await?;
-            zones
-        }
+    let wanted = Wanted { add: None, remove: ids.clone(), within: args.catch_up_timeout };
+    let zones = if is_placed {
+        wanted.hand_to_placement(&groups[0]).await?;
+        wait_until_left(&groups[0], &ids, wanted.within, output).await?
+    } else {
+        let zones = zones_without(&groups, &members, &ids)?;
+        groups = wanted.carry_out(&groups).await?;
+        zones
     };
     let numbers: Vec<u32> = groups.iter().map(|group| group.number).collect();
     let document = serde_json::json!({
@@ -52,7 +46,7 @@ pub(super) async fn run(args: &RemoveArgs, global: &Global, output: Output) -> R
     });
     output.answer(&document, || {
         let mut text = format!("{} removed", subject(&ids));
-        if map.is_none() {
+        if !is_placed {
             let noun = if numbers.len() == 1 { "group" } else { "groups" };
             text += &format!(" from {noun} {}", list(&numbers));
         }
@@ -71,29 +65,13 @@ fn subject(ids: &[u64]) -> String {
     }
 }
 
-/// The cluster checks one node at a time, so it might accept only the first of several.
-fn check_enough_remain(ids: &[u64], members: &[Member], map: &PlacementMap) -> Result<(), Failure> {
-    let all = members.iter().map(|member| member.node_id);
-    let stores: Vec<u64> = all.filter(|id| map.duty(*id) == NodeDuty::Store).collect();
-    let left = stores.iter().filter(|id| !ids.contains(id)).count();
-    if ids.len() == 1 || left >= stores.len().min(map.replicas as usize) {
-        return Ok(());
-    }
-    let what = format!(
-        "each group has {} replicas, and the nodes left for them would be {left}; nothing was changed",
-        map.replicas
-    );
-    Err(Failure::refused(what).advise("add nodes first"))
-}
-
-/// With placement: has the nodes hand their replicas on, and waits until they have left.
-pub(super) async fn hand_on(
+/// With placement: waits until the nodes have handed their replicas on, and have left.
+pub(super) async fn wait_until_left(
     first: &Group,
     ids: &[u64],
     timeout: Duration,
     output: Output,
 ) -> Result<CriticalZones, Failure> {
-    first.mark_leaving(ids).await?;
     let planned = wait(first, timeout, output, |_| true).await?;
     // At this point the operator can still take the removal back.
     for sentence in critical_zones(&planned, &planned.moves).sentences() {

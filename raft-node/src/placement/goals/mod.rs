@@ -106,24 +106,19 @@ impl Placement {
 
     /// Returns whether it has changed anything.
     async fn goals_round(&self) -> anyhow::Result<bool> {
-        let first = self.replicas.first().group();
-        let members = first.members();
+        let members = self.replicas.first().group().members();
         let nodes = self.with_other_leaders(members.clone());
         let groups = self.replicas.group_count();
         let enough = |survey: &Survey| survey.has_all_groups(groups);
         let survey = self.survey_with(&nodes, |_| PlacementCall::default(), enough).await;
         // Steps are conditional on the reports. With goals that were still current after those were
         // made, no step can undo what an operator did after withdrawing a goal.
-        agent::confirm(first).await.context("no majority has confirmed its leader")?;
-        let is_committed = first.vitals().applied_index >= members.log_index;
-        ensure!(
-            is_committed && first.members().log_index == members.log_index,
-            "its members are changing"
-        );
+        self.confirm_goals(&members).await?;
 
         let mut plan = plan::round(&members, groups, &survey);
         if !plan.ended.is_empty() {
-            self.clear_goals(members, &plan.ended).await?;
+            self.clear_goals(&members, &plan.ended).await?;
+            log_ended(&members, &plan.ended);
             return Ok(true);
         }
         // A change of group 0 would outdate the other steps, so it comes last.
@@ -173,7 +168,24 @@ impl Placement {
         attempt
     }
 
-    async fn clear_goals(&self, members: Members, ended: &[NodeId]) -> anyhow::Result<()> {
+    /// Fails unless these are the committed and current members of group 0.
+    pub(super) async fn confirm_goals(&self, members: &Members) -> anyhow::Result<()> {
+        let first = self.replicas.first().group();
+        agent::confirm(first).await.context("no majority has confirmed its leader")?;
+        let is_committed = first.vitals().applied_index >= members.log_index;
+        ensure!(
+            is_committed && first.members().log_index == members.log_index,
+            "its members are changing"
+        );
+        Ok(())
+    }
+
+    /// Fails unless `members` is still the list of group 0.
+    pub(super) async fn clear_goals(
+        &self,
+        members: &Members,
+        ended: &[NodeId],
+    ) -> anyhow::Result<()> {
         let mut amended = members.clone();
         for node in ended {
             amended.set_goal(*node, None);
@@ -181,13 +193,16 @@ impl Placement {
         let stored = self.replicas.first().group().amend(amended);
         let stored = runtime::timeout(COMMIT_WITHIN, stored).await;
         stored.map_err(|_| anyhow!("an entry was not committed within {COMMIT_WITHIN:?}"))??;
-        for node in ended {
-            match members.goal(*node) {
-                Some(Goal::Vote) => tracing::info!(node, "the new node is a voter in all groups"),
-                Some(Goal::Read) => tracing::info!(node, "the new node is a learner in all groups"),
-                _ => tracing::warn!(node, "the node is not replaced: its successor gets no vote"),
-            }
-        }
         Ok(())
+    }
+}
+
+fn log_ended(members: &Members, ended: &[NodeId]) {
+    for node in ended {
+        match members.goal(*node) {
+            Some(Goal::Vote) => tracing::info!(node, "the new node is a voter in all groups"),
+            Some(Goal::Read) => tracing::info!(node, "the new node is a learner in all groups"),
+            _ => tracing::warn!(node, "the node is not replaced: its successor gets no vote"),
+        }
     }
 }
