@@ -9,12 +9,13 @@
 //! A new cluster is the exception. It accepts no log until it has its level (`api::levels`), so a
 //! founder that has gone down counts with the build that it last reported.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     command::{Command, RaiseLevel},
     level::FormatLevel,
     planted,
+    types::LogIndex,
 };
 
 use super::{
@@ -96,9 +97,20 @@ impl Levels {
         Self { peers, first }
     }
 
-    /// The group whose members decide about the level of this one. With placement, any node may get a replica.
-    fn deciding<'a>(&'a self, group: &'a Group) -> &'a Group {
-        if self.first.state().placement().is_some() { &self.first } else { group }
+    /// The groups whose members decide about the level of this one.
+    ///
+    /// With placement, any node may get a replica. Without it, a node that is being added or removed
+    /// may be in group 0 only. Its peers would refuse it there too if this group rose above its
+    /// release, and group 0 may need its vote.
+    fn deciding(&self, group: &Group) -> Vec<Group> {
+        let first = self.first.state();
+        if first.placement().is_some() {
+            vec![self.first.clone()]
+        } else if first.level() < FormatLevel::HIGHEST {
+            vec![self.first.clone(), group.clone()]
+        } else {
+            vec![group.clone()]
+        }
     }
 
     /// Whether the group belongs to a new cluster, and still has the level that it was created with.
@@ -112,8 +124,11 @@ impl Levels {
     pub fn of(&self, group: &Group) -> GroupLevel {
         let me = group.node_id();
         let is_new = self.is_new(group);
-        let members = self.deciding(group).members().nodes.into_keys();
+        let deciding = self.deciding(group);
+        let members: BTreeSet<NodeId> =
+            deciding.iter().flat_map(|group| group.members().nodes.into_keys()).collect();
         let builds: Vec<_> = members
+            .into_iter()
             .map(|node| {
                 let build = if node == me {
                     Some(self.peers.mine())
@@ -131,12 +146,11 @@ impl Levels {
     /// On the leader: the levels that the group may be raised to now. `None`: not now.
     async fn goal(&self, group: &Group, by_hand: bool) -> Option<GroupLevel> {
         let deciding = self.deciding(group);
-        let before = deciding.members();
-        self.peers.ask(std::slice::from_ref(deciding)).await;
-        let after = deciding.members();
+        let before = settled_lists(&deciding);
+        self.peers.ask(&deciding).await;
         // A member that was not asked may have joined meanwhile.
-        let same = before.log_index == after.log_index && !before.changing && !after.changing;
-        if !same || after.nodes.is_empty() || group.role() != Role::Leader {
+        let same = before.is_some() && before == settled_lists(&deciding);
+        if !same || group.role() != Role::Leader {
             return None;
         }
         let mut standing = self.of(group);
@@ -199,6 +213,12 @@ impl Levels {
             runtime::sleep(ASK_AGAIN).await;
         }
     }
+}
+
+/// The entries with the members of these groups. `None` while a list is empty or changing.
+fn settled_lists(groups: &[Group]) -> Option<Vec<LogIndex>> {
+    let lists = groups.iter().map(Group::members);
+    lists.map(|list| (!list.changing && !list.nodes.is_empty()).then_some(list.log_index)).collect()
 }
 
 fn raise_to(level: FormatLevel) -> RaiseLevel {

@@ -5,6 +5,7 @@ use quorate_proto::admin::v1::{
     ChangeMembersRequest, GetMemberGoalsRequest, SetMemberGoalsRequest, StatusRequest,
     member_goal::Kind,
 };
+use quorate_state_machine::level::FormatLevel;
 
 use crate::service::cluster::{Cluster, TIMEOUT};
 
@@ -15,6 +16,16 @@ async fn remove(cluster: &Cluster, nodes: &[u64]) {
         cluster.admin(cluster.leader().await).set_member_goals(request).await
     };
     until(TIMEOUT, record).await.expect("the goals are recorded");
+}
+
+/// Removes a node from one group. Returns its leader, which must be one of the first two nodes.
+async fn remove_from_group(cluster: &Cluster, group: u32, node: u64) -> usize {
+    let ask = async |n: usize| {
+        let request = ChangeMembersRequest { group, remove: vec![node], ..Default::default() };
+        cluster.admin(n).change_members(request).await.map(|_| n)
+    };
+    let ask_both = async || ask(0).await.or(ask(1).await);
+    until(TIMEOUT, ask_both).await.expect("one of them leads the group")
 }
 
 /// Waits until the first node knows these voters of both groups.
@@ -57,11 +68,33 @@ async fn a_call_for_one_group_withdraws_the_goal_that_it_contradicts() {
     };
     assert_eq!(goals().await, [(4, Kind::Vote)]);
 
-    let remove_from_group_1 = async || {
-        let request = ChangeMembersRequest { group: 1, remove: vec![4], ..Default::default() };
-        let answer = cluster.admin(0).change_members(request.clone()).await;
-        answer.or(cluster.admin(1).change_members(request).await)
-    };
-    until(TIMEOUT, remove_from_group_1).await.expect("one of them leads group 1");
+    remove_from_group(&cluster, 1, 4).await;
     assert_eq!(goals().await, [(4, Kind::Withdrawn)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_holds_every_group_back_until_it_has_left_group_0() {
+    let mut cluster = Cluster::prepared(3);
+    for n in 0..3 {
+        cluster.write_config(n, &format!("groups = 2\nupgrade.hold = {}", n == 2));
+        cluster.run(n);
+    }
+    have_voters(&cluster, &[1, 2, 3]).await;
+    cluster.leader().await;
+    cluster.kill(2);
+    let groups = async |n: usize| {
+        cluster.admin(n).status(StatusRequest {}).await.unwrap().into_inner().groups
+    };
+
+    let leader = remove_from_group(&cluster, 1, 3).await;
+    let second = groups(leader).await.remove(1);
+    assert!(second.level < FormatLevel::HIGHEST.0, "{second:?}");
+    assert!(second.held_back_by.iter().any(|by| by.node_id == 3), "{second:?}");
+
+    remove_from_group(&cluster, 0, 3).await;
+    let raised = async || {
+        let levels: Vec<u32> = groups(0).await.iter().map(|group| group.level).collect();
+        if levels == [FormatLevel::HIGHEST.0; 2] { Ok(()) } else { Err(format!("{levels:?}")) }
+    };
+    until(TIMEOUT, raised).await.expect("the newest level");
 }
