@@ -356,6 +356,10 @@ impl Joining {
         if !is_placed && !goals::are_recorded(&self.context) {
             return self.add_stepwise(target).await;
         }
+        // The level may rise during a removal, which a goal would undo.
+        if !is_placed && self.has_left_a_group(target.id) {
+            return Err("it is being removed".to_owned());
+        }
         let _changing = self.changing.lock().await;
         let mut leader = self.leader_of(self.first_group())?;
         let answer = if is_placed {

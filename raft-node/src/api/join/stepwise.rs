@@ -48,6 +48,8 @@ impl Joining {
             }
             let groups: Vec<Members> = self.groups().map(|group| group.members()).collect();
             if goals::are_recorded(&self.context) {
+                let nodes = groups[0].nodes.keys().copied();
+                upgrade.exclude(nodes.filter(|node| self.has_left_a_group(*node)));
                 upgrade.record_goals(first, &groups).await;
                 continue;
             }
@@ -103,6 +105,13 @@ impl Joining {
     /// Whether an operator has removed a node while its steps were being taken.
     pub(super) fn was_removed_again(&self, node: NodeId) -> bool {
         self.entered.contains(node, FIRST) && self.first_group().has_member(node) == Some(false)
+    }
+
+    /// Whether an operator has begun to remove a new node, one group after the other.
+    pub(super) fn has_left_a_group(&self, node: NodeId) -> bool {
+        self.groups().any(|group| {
+            self.entered.contains(node, group.id) && !group.members().nodes.contains_key(&node)
+        })
     }
 
     /// Every node keeps track, because it may be the next leader while a node is being removed.

@@ -14,8 +14,9 @@ use crate::{
 pub(super) struct Upgrade {
     /// The nodes that were arriving at the lower level, and still are.
     unfinished: BTreeSet<NodeId>,
-    /// The nodes that have had a goal. They get no other here, because local lists can be outdated.
-    recorded: BTreeSet<NodeId>,
+    /// The nodes that get no goal here: those that are leaving, and those that have had one, because
+    /// local lists can be outdated.
+    excluded: BTreeSet<NodeId>,
 }
 
 fn arriving(groups: &[Members]) -> BTreeSet<NodeId> {
@@ -30,13 +31,18 @@ impl Upgrade {
         self.unfinished = arriving(groups);
     }
 
+    /// Notes nodes whose removal has begun. In the members lists, they look like arriving ones.
+    pub(super) fn exclude(&mut self, leaving: impl IntoIterator<Item = NodeId>) {
+        self.excluded.extend(leaving);
+    }
+
     /// A node that merely lacks a group may be leaving, by the command of an older release. A removal
     /// never makes it a learner.
     fn lacking_goals(&mut self, groups: &[Members]) -> BTreeSet<NodeId> {
         let first = &groups[0];
-        self.recorded.retain(|node| first.nodes.contains_key(node));
-        self.recorded.extend(first.nodes.keys().filter(|node| first.goal(**node).is_some()));
-        let mut nodes = &arriving(groups) - &self.recorded;
+        self.excluded.retain(|node| first.nodes.contains_key(node));
+        self.excluded.extend(first.nodes.keys().filter(|node| first.goal(**node).is_some()));
+        let mut nodes = &arriving(groups) - &self.excluded;
         self.unfinished.retain(|node| nodes.contains(node));
         nodes.retain(|node| {
             let mut replicas = groups.iter().filter_map(|group| group.nodes.get(node));
@@ -56,7 +62,7 @@ impl Upgrade {
             amended.set_goal(*node, Some(Goal::Vote));
         }
         match first.amend(amended).await {
-            Ok(_) => self.recorded.extend(nodes),
+            Ok(_) => self.excluded.extend(nodes),
             Err(why) => {
                 tracing::debug!(?nodes, "their goals are recorded at the next check: {why}")
             }
@@ -74,6 +80,14 @@ mod tests {
         let joined = Joined { name: "b".to_owned(), nonce: uuid::Uuid::nil(), replaces: [].into() };
         let member = Member { joined: Some(joined), voter, goal, ..Member::default() };
         [Members { nodes: [(2, member)].into(), ..Members::default() }, Members::default()]
+    }
+
+    #[test]
+    fn a_removal_that_began_below_the_level_is_not_undone() {
+        let mut upgrade = Upgrade::default();
+        upgrade.note(&groups(true, None));
+        upgrade.exclude([2]);
+        assert!(upgrade.lacking_goals(&groups(true, None)).is_empty());
     }
 
     #[test]
