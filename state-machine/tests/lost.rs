@@ -71,16 +71,13 @@ fn only_the_lost_batch_changes_and_replicas_agree_whatever_their_damage() {
 #[test]
 fn a_state_says_exactly_what_it_lacks() {
     let group = filled(FormatLevel::SERVICE);
+    let intact = |offset| Holding::Intact(key(&group, offset));
     let key = key(&group, 2);
     let other = damaged(&group, key);
     let lost = |begins_batch| Holding::Lost(Loss { key, has_key: true, begins_batch });
-    for (offset, expected) in [
-        (1, Holding::Intact),
-        (2, lost(true)),
-        (3, lost(false)),
-        (4, Holding::Intact),
-        (8, Holding::Absent),
-    ] {
+    for (offset, expected) in
+        [(1, intact(1)), (2, lost(true)), (3, lost(false)), (4, intact(4)), (8, Holding::Absent)]
+    {
         assert_eq!(other.reader().unwrap().holding(key.incarnation, Offset(offset)), Ok(expected));
     }
 }

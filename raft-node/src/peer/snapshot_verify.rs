@@ -5,13 +5,17 @@
 //!
 //! A snapshot may have a damaged batch only if no member has a better copy. Waiting for an intact
 //! snapshot would then keep all other logs of the group from this replica.
+//!
+//! A damaged block of a table file stays in the sender's state until all its batches have a copy. So
+//! if one of them is lost, a voter also accepts the others, and reads them from other members.
 
 use std::{io, path::Path, time::Duration};
 
 use quorate_proto::raft::v1::{CopyQuestion, CopyReply, copy_reply::Verdict};
 use quorate_state_machine::{
+    keys::BatchKey,
     planted,
-    read::{Damage, LogRange},
+    read::{Damage, Holding, LogRange},
     types::{GroupId, Incarnation, Offset},
     view::ViewError,
 };
@@ -34,10 +38,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(500);
 
-/// A batch that a snapshot has only in damaged form.
+/// A batch that a snapshot has only in damaged form, or several whose keys it has lost.
 pub(super) struct DamagedBatch {
-    log: Incarnation,
-    offset: Offset,
+    records: LogRange,
+    has_key: bool,
     error: ViewError,
 }
 
@@ -57,67 +61,109 @@ pub(super) fn verify(dir: &Path) -> Result<Vec<DamagedBatch>, ReceiveError> {
     }
 }
 
-/// Fails at any other damage, including that of a batch's key.
+/// Fails at any other damage.
 fn damaged_batches(dir: &Path) -> Result<Vec<DamagedBatch>, ViewError> {
     // A bad sector is on this node's disk.
     let is_expected = |damage: &Damage| {
-        damage.is_confined_to_batches() && matches!(damage.error, ViewError::Corrupt { .. })
+        damage.records.is_some() && matches!(damage.error, ViewError::Corrupt { .. })
     };
+    let found = inspection::verify_except(dir, is_expected)?;
     let mut batches = Vec::new();
-    for Damage { records, error } in inspection::verify_except(dir, is_expected)? {
+    for Damage { records, error } in &found {
         let view = inspection::view_in(dir)?;
-        let LogRange { log, mut offsets } = records.expect("the damage is confined to batches");
+        let LogRange { log, mut offsets } = records.clone().expect("the damage is in batches");
         while !offsets.is_empty() {
-            let offset = offsets.start;
-            let key = view.key_at(log, offset)?.ok_or_else(|| error.clone())?;
-            if view.row_at(log, offset)?.is_none() {
-                batches.push(DamagedBatch { log, offset, error: error.clone() });
+            let holding = view.holding(log, offsets.start)?;
+            let next = holding.next_offset().ok_or_else(|| error.clone())?;
+            if let Holding::Lost(loss) = holding {
+                let records = LogRange { log, offsets: offsets.start..next };
+                batches.push(DamagedBatch { records, has_key: loss.has_key, error: error.clone() });
             }
-            offsets.start = Offset(key.last_offset.0 + 1);
+            offsets.start = next;
         }
     }
-    Ok(batches)
+    // Only lost keys keep the sender from replacing a damaged table file.
+    match found.into_iter().find(|damage| !damage.is_confined_to_batches()) {
+        Some(damage) if batches.iter().all(|batch| batch.has_key) => Err(damage.error),
+        _ => Ok(batches),
+    }
 }
 
-/// Fails unless the members lack these batches too. The sender asks them, because it knows them all.
+/// Fails unless the members lack these batches too.
 pub(super) async fn check_lost(
     shared: &Shared,
     group: GroupId,
     sender: NodeId,
     damaged: Vec<DamagedBatch>,
 ) -> Result<(), ReceiveError> {
-    for DamagedBatch { log, offset, error } in damaged {
-        let question = CopyQuestion { incarnation: log.0, offset: offset.0, all_members: true };
-        let began = runtime::now();
-        let replies = loop {
-            let replies = shared.host.copies(group, Some(sender), question).await;
-            let is_searching =
-                replies.iter().flatten().any(|reply| reply.verdict() == Verdict::Searching);
-            if !is_searching || began.elapsed() >= SEARCH_TIMEOUT {
-                break replies;
+    let mut has_lost_keys = false;
+    for DamagedBatch { records, has_key, error } in &damaged {
+        let mut offset = records.offsets.start;
+        while offset < records.offsets.end {
+            let replies = ask_members(shared, group, sender, records.log, offset).await;
+            let allows =
+                |replies: &&Vec<CopyReply>| may_lack(replies, sender, shared.me.node_id, *has_key);
+            let Some(agreed) = replies.as_ref().ok().filter(allows) else {
+                tracing::info!(
+                    group = group.0,
+                    ?replies,
+                    "a damaged batch may have an intact copy"
+                );
+                return Err(ReceiveError::SourceDamaged(error.clone()));
+            };
+            if agreed.iter().all(|reply| reply.verdict() != Verdict::Intact) {
+                tracing::warn!(group = group.0, %error, "a snapshot has a batch without an intact copy");
+                has_lost_keys |= !has_key;
             }
-            runtime::sleep(POLL).await;
-        };
-        if !replies.as_ref().is_ok_and(|replies| may_lack(replies, sender, shared.me.node_id)) {
-            tracing::info!(group = group.0, ?replies, "a damaged batch may have an intact copy");
-            return Err(ReceiveError::SourceDamaged(error));
+            offset = next_question(agreed, offset);
         }
-        tracing::warn!(group = group.0, %error, "a snapshot has a batch without an intact copy");
     }
-    Ok(())
+    match damaged.into_iter().find(|batch| !batch.has_key) {
+        Some(repairable) if !has_lost_keys => Err(ReceiveError::SourceDamaged(repairable.error)),
+        _ => Ok(()),
+    }
+}
+
+/// What the members have of a record. The sender asks them, because it knows them all.
+async fn ask_members(
+    shared: &Shared,
+    group: GroupId,
+    sender: NodeId,
+    log: Incarnation,
+    offset: Offset,
+) -> Result<Vec<CopyReply>, String> {
+    let question = CopyQuestion { incarnation: log.0, offset: offset.0, all_members: true };
+    let began = runtime::now();
+    loop {
+        let replies = shared.host.copies(group, Some(sender), question).await?;
+        let is_searching = replies.iter().any(|reply| reply.verdict() == Verdict::Searching);
+        if !is_searching || began.elapsed() >= SEARCH_TIMEOUT {
+            return Ok(replies);
+        }
+        runtime::sleep(POLL).await;
+    }
+}
+
+/// The first offset after `asked` for which a member may answer differently. Members have different
+/// files, so their damage may end at different batches.
+fn next_question(replies: &[CopyReply], asked: Offset) -> Offset {
+    let keys = replies.iter().filter_map(|reply| BatchKey::parse(&reply.key).ok());
+    let last = keys.map(|key| key.last_offset).min().unwrap_or(asked);
+    Offset(last.max(asked).0.saturating_add(1))
 }
 
 /// Whether installing a snapshot without a batch endangers no copy of it.
 ///
 /// A learner may take the place of a voter, so it needs an answer from every voter. A voter
 /// replaces only its own state, and the group may need it for a majority.
-fn may_lack(replies: &[CopyReply], sender: NodeId, receiver: NodeId) -> bool {
+fn may_lack(replies: &[CopyReply], sender: NodeId, receiver: NodeId, has_key: bool) -> bool {
     let of = |node| replies.iter().find(|reply| reply.node_id == node);
     let Some((sent, own)) = of(sender).zip(of(receiver)) else { return false };
     let allows = |reply: &CopyReply| match reply.verdict() {
         Verdict::Lost | Verdict::Absent => true,
-        Verdict::Intact | Verdict::Searching => false,
+        Verdict::Searching => false,
         _ if reply.node_id == receiver => false,
+        Verdict::Intact => own.voter && !has_key,
         Verdict::Silent | Verdict::Unknown | Verdict::Behind => own.voter || !reply.voter,
     };
     sent.verdict() == Verdict::Lost && replies.iter().all(allows)
@@ -144,7 +190,47 @@ fn refusals(state: &GroupState, from: NodeId) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use quorate_state_machine::types::TimestampMs;
+
     use super::*;
+
+    /// Whether node 3 accepts the snapshot of node 1 as a voter, and as a learner.
+    fn allowed(verdicts: [Verdict; 3], has_key: bool) -> [bool; 2] {
+        [true, false].map(|is_voter| {
+            let replies = (1..).zip(verdicts).map(|(node_id, verdict)| CopyReply {
+                node_id,
+                voter: is_voter || node_id != 3,
+                verdict: verdict.into(),
+                ..CopyReply::default()
+            });
+            may_lack(&Vec::from_iter(replies), 1, 3, has_key)
+        })
+    }
+
+    #[test]
+    fn lost_keys_cost_neither_the_copy_of_the_receiver_nor_that_of_a_voter_that_leaves() {
+        use Verdict::{Absent, Intact, Lost};
+        assert_eq!(allowed([Lost, Lost, Absent], false), [true, true]);
+        assert_eq!(allowed([Lost, Intact, Absent], false), [true, false]);
+        assert_eq!(allowed([Lost, Lost, Intact], false), [false, false]);
+        assert_eq!(allowed([Intact, Lost, Absent], false), [false, false]);
+    }
+
+    #[test]
+    fn the_members_are_asked_again_where_the_shortest_damage_ends() {
+        let until = |last| {
+            let key = BatchKey {
+                incarnation: Incarnation(1),
+                last_offset: Offset(last),
+                timestamp: TimestampMs(0),
+                bytes_before: 0,
+                saved_before: 0,
+            };
+            CopyReply { key: key.key().to_vec().into(), ..CopyReply::default() }
+        };
+        let replies = [until(30), until(24), CopyReply::default()];
+        assert_eq!(next_question(&replies, Offset(20)), Offset(25));
+    }
 
     #[test]
     fn a_snapshot_may_lack_a_batch_only_if_that_endangers_no_copy() {
@@ -161,17 +247,9 @@ mod tests {
             ([Lost, Lost, Unknown], [false, false]),
             ([Absent, Absent, Absent], [false, false]),
         ] {
-            let allowed = [true, false].map(|is_voter| {
-                let replies = (1..).zip(verdicts).map(|(node_id, verdict)| CopyReply {
-                    node_id,
-                    voter: is_voter || node_id != 3,
-                    verdict: verdict.into(),
-                    ..CopyReply::default()
-                });
-                may_lack(&Vec::from_iter(replies), 1, 3)
-            });
+            let allowed = allowed(verdicts, true);
             assert_eq!(allowed, expected, "{verdicts:?}");
         }
-        assert!(!may_lack(&[], 1, 3), "an older sender has no answer");
+        assert!(!may_lack(&[], 1, 3, true), "an older sender has no answer");
     }
 }

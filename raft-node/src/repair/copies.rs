@@ -118,7 +118,10 @@ fn examine(group: &Group, log: Incarnation, offset: Offset) -> Result<CopyReply,
     let store = group.store();
     let view = store.view()?;
     let loss = match view.holding(log, offset)? {
-        Holding::Intact => return Ok(reply(Verdict::Intact, "it has an intact copy")),
+        Holding::Intact(key) => {
+            let key = key.key().to_vec().into();
+            return Ok(CopyReply { key, ..reply(Verdict::Intact, "it has an intact copy") });
+        }
         Holding::Absent if !may_be_unapplied(group, &view, log, offset)? => {
             return Ok(reply(Verdict::Absent, "it doesn't store that offset"));
         }

@@ -193,7 +193,13 @@ impl<L: RaftLog> Repairer<L> {
                     || matches!(view.placeholders_at(lost.log, lost.offsets.start), Ok(Some(_)))
             })
         };
-        self.lost.take_if(is_gone).is_some() || (blocks_apply && !blocked_before)
+        let has_ended = self.lost.take_if(is_gone).is_some();
+        // Receivers refuse a snapshot from before that, and other lost keys may delay the repair.
+        // The snapshot has to stay if it may be the source of a recovered batch.
+        if has_ended && self.state.damage.recovered.lock().is_empty() {
+            self.state.damage.wants_snapshot.store(true, Ordering::Release);
+        }
+        has_ended || (blocks_apply && !blocked_before)
     }
 
     async fn locate(&self, report: Report) -> Result<Vec<Damage>, ViewError> {

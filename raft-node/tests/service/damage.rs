@@ -361,14 +361,24 @@ async fn a_damaged_snapshot_is_never_installed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sender_that_stays_damaged_gives_way() {
     let mut scene = Scene::start(TABLE, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
-    scene.leave_one_behind().await;
+    scene.cluster.stop(2).await;
+    let client = sdk(&scene.cluster);
+    client.create_table("settings", &Default::default()).await.expect("a table");
+    for row in 0..RECORDS {
+        let value = format!("row-{row:06}{}", quorate_local::noise(row, TABLE.record_bytes));
+        let write = client.table("settings").write().put(format!("{row:06}"), value);
+        write.commit().await.expect("a row");
+    }
+    scene.append(1).await;
+    scene.settle(0..2).await;
     for n in 0..2 {
         scene.purged(n).await;
     }
     // A running node would repair the block from its cache.
     for n in 0..2 {
         scene.cluster.kill(n);
-        lost::destroy_a_key(&scene, n);
+        // Both the row and its batch have this text.
+        while damage_text(&scene.state_files(n, "sst"), "row-000020") {}
     }
     (0..2).for_each(|n| scene.cluster.run(n));
     let leader = scene.cluster.leader().await;
@@ -378,9 +388,6 @@ async fn a_sender_that_stays_damaged_gives_way() {
         status.alarms.iter().any(|alarm| alarm.name == "data_damaged" && alarm.node_id == other)
     };
     scene.wait(2, "tries the other sender", names_other).await;
-    // Nobody has the records, so the operator deletes them.
-    sdk(&scene.cluster).trim_log(LOG, RECORDS, None).await.expect("a trim");
-    scene.cluster.wait_for(2, "catches up", |now| now.applied_index > RECORDS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

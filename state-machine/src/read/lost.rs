@@ -16,8 +16,8 @@ use crate::{
 pub enum Holding {
     /// It was trimmed, or is not applied yet.
     Absent,
-    /// Its batch or its placeholder is intact.
-    Intact,
+    /// Its batch or its placeholder is intact, and has this key.
+    Intact(BatchKey),
     Lost(Loss),
     /// It is lost, with the keys of more records than one batch can have.
     LostWithoutEnd,
@@ -32,6 +32,18 @@ pub struct Loss {
     pub has_key: bool,
     /// A batch or the log is known to begin at the offset.
     pub begins_batch: bool,
+}
+
+impl Holding {
+    /// The first offset for which the answer may be another one, if that is known.
+    #[must_use]
+    pub fn next_offset(&self) -> Option<Offset> {
+        match self {
+            Self::Intact(key) => Some(Offset(key.last_offset.0.saturating_add(1))),
+            Self::Lost(loss) => Some(loss.next_offset()),
+            Self::Absent | Self::LostWithoutEnd => None,
+        }
+    }
 }
 
 impl Loss {
@@ -103,8 +115,8 @@ impl<V: View> Reader<V> {
             Some(placeholders) => Ok(Some(placeholders.key)),
             None => self.key_at(log, at),
         };
-        if listed_at(offset).is_some() {
-            return Ok(Holding::Intact);
+        if let Some(placeholders) = listed_at(offset) {
+            return Ok(Holding::Intact(placeholders.key));
         }
         let begins_batch = offset == meta.start_offset
             || key_at(Offset(offset.0 - 1))?.is_some_and(|key| key.last_offset < offset);
@@ -120,7 +132,7 @@ impl<V: View> Reader<V> {
             // A search for a batch's first records may pass through the damaged block before it.
             let intact = self.row_at(log, key.last_offset)?;
             return Ok(match intact.map(|row| row.batch(log, key.last_offset)).transpose()? {
-                Some(batch) if batch.first_offset <= offset => Holding::Intact,
+                Some(batch) if batch.first_offset <= offset => Holding::Intact(key),
                 Some(batch) => lost_before(batch.first_offset, key),
                 None if probe > offset => lost_before(probe, key),
                 None => Holding::Lost(Loss { key, has_key: true, begins_batch }),

@@ -89,7 +89,7 @@ async fn replicas_with_different_damage_in_the_same_block_end_up_whole() {
 }
 
 /// Overwrites record 20, and the key and the header of the next one.
-pub(super) fn destroy_a_key(scene: &Scene, n: usize) {
+fn destroy_a_key(scene: &Scene, n: usize) {
     let text = marker(20);
     for path in scene.state_files(n, "sst") {
         let mut bytes = fs::read(&path).expect("a table file");
@@ -98,6 +98,29 @@ pub(super) fn destroy_a_key(scene: &Scene, n: usize) {
             fs::write(path, bytes).expect("a write");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_catches_up_without_batches_whose_keys_are_lost() {
+    let mut scene = Scene::start(TABLE, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
+    scene.leave_one_behind().await;
+    for n in 0..2 {
+        scene.purged(n).await;
+    }
+    // A running node would repair the block from its cache.
+    for n in 0..2 {
+        scene.cluster.kill(n);
+        destroy_a_key(&scene, n);
+    }
+    (0..3).for_each(|n| scene.cluster.run(n));
+    scene.cluster.wait_for(2, "catches up", |now| now.applied_index > RECORDS).await;
+    refused(read(&mut scene.cluster.logs(2), all(LOG, Level::Eventual)).await, ErrorKind::Corrupt);
+    // The group needs the follower for its majority.
+    scene.cluster.kill(0);
+    scene.append(1).await;
+    scene.cluster.run(0);
+    let advised = scene.advised_loss(2).await;
+    give_up(scene, advised).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
