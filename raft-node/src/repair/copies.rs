@@ -11,8 +11,9 @@ use futures::future::join_all;
 use quorate_proto::raft::v1::{CopyQuestion, CopyReply, copy_reply::Verdict};
 use quorate_state_machine::{
     entry::{EntryView, PartHeader},
+    keys::BatchKey,
     limits::MAX_BATCH_RECORDS,
-    read::Holding,
+    read::{Holding, LogRange, Loss},
     store::ReadView,
     types::{GroupId, Incarnation, Offset},
     view::ViewError,
@@ -25,7 +26,7 @@ use crate::{
     raft::{
         group::Group,
         log_storage::{KIND_NORMAL, MAX_APPEND_BYTES},
-        state_machine::Report,
+        state_machine::{Recovered, Report},
     },
     replicas::Replica,
     runtime,
@@ -113,7 +114,7 @@ fn examine(group: &Group, log: Incarnation, offset: Offset) -> Result<CopyReply,
     // that order, so that it is seen in one of them.
     let vitals = group.vitals();
     let signals = &group.state().damage;
-    let is_searched = signals.searched.lock().iter().any(|range| range.has(log, offset));
+    let searched = signals.searched.lock().clone();
     let recovered = signals.recovered.lock().clone();
     let store = group.store();
     let view = store.view()?;
@@ -143,23 +144,45 @@ fn examine(group: &Group, log: Incarnation, offset: Offset) -> Result<CopyReply,
         }
         Holding::Lost(loss) => loss,
     };
-    if !is_searched {
+    if !is_searched(&loss, offset, &searched) {
         signals.report(Report::near(log, offset));
         return Ok(reply(Verdict::Searching, "it is still searching its Raft log"));
     }
-    let is_recovered = recovered.iter().any(|found| {
-        let offsets = &found.records.offsets;
-        found.records.log == log && offsets.start < loss.next_offset() && offset < offsets.end
-    });
-    if is_recovered || !loss.has_key && view.can_rescue(&store.unverified_view()?, log, offset)? {
+    let can_rescue = !loss.has_key && view.can_rescue(&store.unverified_view()?, log, offset)?;
+    let Some(loss) = not_recovered(loss, offset, &recovered).filter(|_| !can_rescue) else {
         return Ok(reply(Verdict::Searching, "it is still repairing its data"));
-    }
+    };
     Ok(CopyReply {
         key: loss.key.key().to_vec().into(),
         has_key: loss.has_key,
         begins_batch: loss.begins_batch,
         ..reply(Verdict::Lost, "its copy is damaged")
     })
+}
+
+/// Whether a search has covered the loss that begins at `offset`. Lost keys may be those of several
+/// batches, of which a reader has reported only the first.
+fn is_searched(loss: &Loss, offset: Offset, searched: &[LogRange]) -> bool {
+    let log = loss.key.incarnation;
+    let last = if loss.has_key { offset } else { loss.key.last_offset };
+    searched.iter().any(|range| range.has(log, offset) && range.has(log, last))
+}
+
+/// The loss from `offset` up to the first recovered batch. `None`: that batch has the offset.
+fn not_recovered(mut loss: Loss, offset: Offset, recovered: &[Recovered]) -> Option<Loss> {
+    let log = loss.key.incarnation;
+    for found in recovered.iter().filter(|found| found.records.log == log) {
+        let offsets = &found.records.offsets;
+        if offsets.contains(&offset) {
+            return None;
+        }
+        loss.begins_batch |= offsets.end == offset;
+        if offset < offsets.start && offsets.start < loss.next_offset() {
+            let next = BatchKey::parse(&found.row.key).expect("a recovered batch was verified");
+            loss.key = BatchKey { last_offset: Offset(offsets.start.0 - 1), ..next };
+        }
+    }
+    Some(loss)
 }
 
 /// Whether the entries that `view` lacks may have this record. Installing a snapshot purges them.
@@ -198,4 +221,48 @@ fn may_be_unapplied(
         }
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_state_machine::{
+        read::StoredRow,
+        types::{LogIndex, TimestampMs},
+    };
+
+    use super::*;
+
+    fn records(from: u64, to: u64) -> LogRange {
+        LogRange { log: Incarnation(1), offsets: Offset(from)..Offset(to) }
+    }
+
+    fn keys_lost_before(end: u64) -> Loss {
+        let key = BatchKey {
+            incarnation: Incarnation(1),
+            last_offset: Offset(end - 1),
+            timestamp: TimestampMs(0),
+            bytes_before: 0,
+            saved_before: 0,
+        };
+        Loss { key, has_key: false, begins_batch: false }
+    }
+
+    #[test]
+    fn lost_keys_need_a_search_for_all_their_records() {
+        let loss = keys_lost_before(30);
+        assert!(!is_searched(&loss, Offset(20), &[records(20, 21)]));
+        assert!(is_searched(&loss, Offset(20), &[records(20, 21), records(20, 30)]));
+    }
+
+    #[test]
+    fn a_recovered_batch_divides_a_loss() {
+        let loss = keys_lost_before(30);
+        let key = BatchKey { last_offset: Offset(25), ..loss.key }.key();
+        let row = StoredRow { key, value: bytes::Bytes::new() };
+        let recovered = [Recovered { records: records(24, 26), cut: LogIndex(0), row }];
+        let from = |offset| not_recovered(loss, Offset(offset), &recovered);
+        assert_eq!(from(20), Some(keys_lost_before(24)));
+        assert_eq!(from(24), None);
+        assert_eq!(from(26), Some(Loss { begins_batch: true, ..loss }));
+    }
 }

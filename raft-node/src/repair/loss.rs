@@ -42,18 +42,35 @@ impl Repair {
         offset: Offset,
         lost_nodes: &[NodeId],
     ) -> Result<BatchKey, NotLost> {
-        let uncertain = |holder: &str, why| NotLost::Uncertain { holder: holder.to_owned(), why };
+        let uncertain = |why| NotLost::Uncertain { holder: "this node".to_owned(), why };
         let question = CopyQuestion { incarnation: log.0, offset: offset.0, all_members: true };
         let replies = self.copies(group, None, question).await;
-        let key = agreed_key(&replies.map_err(|why| uncertain("this node", why))?, lost_nodes)?;
+        let replies = replies.map_err(uncertain)?;
+        let key = agreed_key(&replies, lost_nodes)?;
         for end in [offset, key.last_offset] {
-            match self.archived(view, &LogRange::at(log, end)).await {
-                Err(RepairError::NoCopy(_)) => {}
-                Err(error) => return Err(uncertain("the archive", error.to_string())),
-                Ok(_) => return Err(NotLost::Intact("the archive".to_owned())),
+            if self.is_archived(view, log, end).await? {
+                return Err(NotLost::Intact("the archive".to_owned()));
             }
         }
-        Ok(key)
+        // Among lost keys, only the archive may know where its last batch ends.
+        let begins_batch = replies.iter().any(|reply| reply.begins_batch)
+            || offset.0 > 0 && self.is_archived(view, log, Offset(offset.0 - 1)).await?;
+        if begins_batch { Ok(key) } else { Err(NotLost::NoBatch) }
+    }
+
+    async fn is_archived(
+        &self,
+        view: &ReadView,
+        log: Incarnation,
+        offset: Offset,
+    ) -> Result<bool, NotLost> {
+        match self.archived(view, &LogRange::at(log, offset)).await {
+            Ok(_) => Ok(true),
+            Err(RepairError::NoCopy(_)) => Ok(false),
+            Err(error) => {
+                Err(NotLost::Uncertain { holder: "the archive".to_owned(), why: error.to_string() })
+            }
+        }
     }
 }
 
@@ -77,9 +94,8 @@ fn agreed_key(replies: &[CopyReply], lost_nodes: &[NodeId]) -> Result<BatchKey, 
             _ => return Err(uncertain(reply.reason.clone())),
         }
     }
-    let begins_batch = losses.iter().any(|(reply, _)| reply.begins_batch);
     let best = losses.iter().min_by_key(|(reply, key)| (!reply.has_key, key.last_offset));
-    best.filter(|_| begins_batch).map(|(_, key)| *key).ok_or(NotLost::NoBatch)
+    best.map(|(_, key)| *key).ok_or(NotLost::NoBatch)
 }
 
 /// What an operator can do about records of which no copy is found. It names no log.
@@ -154,7 +170,6 @@ mod tests {
     fn only_whole_batches_that_every_member_lacks_are_lost() {
         assert_eq!(last(&[lost(30, false), lost(20, false)], &[]), Some(20));
         assert_eq!(last(&[lost(5, false), lost(9, true)], &[]), Some(9));
-        assert_eq!(last(&[CopyReply { begins_batch: false, ..lost(9, true) }], &[]), None);
         assert_eq!(last(&[other(Verdict::Absent)], &[]), None);
     }
 }

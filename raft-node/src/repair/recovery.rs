@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_state_machine::{
     entry::EntryView,
     keys::BatchKey,
-    read::{Fingerprint, LogRange, StoredRow},
+    read::{Fingerprint, Holding, LogRange, StoredRow},
     store::{ReadView, Store},
     types::{Incarnation, LogName, Offset},
     view::ViewError,
@@ -221,11 +221,15 @@ impl Search {
             if other.last_cut(log)? != self.view.last_cut(log)? {
                 continue;
             }
-            while !offsets.is_empty()
-                && let Some(row) = other.row_at(log, offsets.start)?
-            {
-                let first = std::mem::replace(&mut offsets.start, row.next_offset()?);
-                self.keep(log, first, row)?;
+            // That state may lack some of the batches, and have later ones.
+            while !offsets.is_empty() {
+                let holding = other.holding(log, offsets.start)?;
+                if let Holding::Intact(key) = holding
+                    && let Some(row) = other.row_at(log, key.last_offset)?
+                {
+                    self.keep(log, key.last_offset, row)?;
+                }
+                offsets.start = holding.next_offset().unwrap_or(offsets.end);
             }
         }
         Ok(())

@@ -120,6 +120,12 @@ async fn a_follower_catches_up_without_batches_whose_keys_are_lost() {
     scene.append(1).await;
     scene.cluster.run(0);
     let advised = scene.advised_loss(2).await;
+    let names_no_batch = async || {
+        let refusal =
+            scene.give_up(advised.start + 1..advised.end, &[]).await.expect_err("no known start");
+        refusal.message().contains("no lost batch begins").then_some(()).ok_or(refusal)
+    };
+    until(TIMEOUT, names_no_batch).await.expect("a reason");
     give_up(scene, advised).await;
 }
 
