@@ -9,6 +9,7 @@ use quorate_state_machine::{
     memory::Memory,
     outcome::{Accepted, Refused},
     read::{Fingerprint, Holding, Loss},
+    table::{Limits, Policy},
     types::*,
     view::{View, Write, Writes},
 };
@@ -16,6 +17,7 @@ use quorate_state_machine::{
 use crate::{
     copies::{Group, append, name},
     mirrors::create_log,
+    tables,
 };
 
 /// A log with four batches of two records.
@@ -115,4 +117,39 @@ fn a_lower_level_refuses_it() {
     let mut group = filled(FormatLevel::SAFEGUARDS);
     let command = give_up(2, key(&group, 2));
     assert!(matches!(group.run(command), Err(Refused::Undecodable(_))));
+}
+
+/// A table, or a topic with this policy. Its second batch has the offsets 2 to 4.
+fn table(policy: Option<Policy>) -> Group {
+    let mut group = Group::at(FormatLevel::SERVICE);
+    group.ok(tables::create(Some(Limits::default())));
+    if let Some(policy) = policy {
+        group.ok(set_policy(policy));
+    }
+    group.ok(tables::write(&[("a", Some("1")), ("b", Some("1"))], &[]));
+    group.ok(tables::write(&[("a", Some("2")), ("b", None), ("c", Some("2"))], &[]));
+    group
+}
+
+fn set_policy(policy: Policy) -> SetCleanup {
+    SetCleanup { name: name(), policy, retention: None, keep_deletions_ms: 1000, incarnation: None }
+}
+
+#[test]
+fn a_batch_is_made_again_from_rows_only_if_they_have_all_its_records() {
+    for policy in [None, Some(Policy::Compact)] {
+        let mut group = table(policy);
+        let key = key(&group, 2);
+        let stored = group.state.get(&key.key()).unwrap();
+        let from_rows = |group: &Group| {
+            let state = damaged(group, key);
+            let reader = state.reader().unwrap();
+            let print = reader.fingerprint(&key).unwrap().unwrap();
+            reader.batch_from_rows(&key, &print).unwrap().map(|row| row.value)
+        };
+        assert_eq!(from_rows(&group), stored);
+        // Only a topic keeps replaced rows.
+        group.ok(tables::write(&[("a", Some("3"))], &[]));
+        assert_eq!(from_rows(&group), policy.and(stored));
+    }
 }

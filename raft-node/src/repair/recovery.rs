@@ -1,4 +1,4 @@
-//! Finds intact copies of damaged batches on this node: in memory, the Raft log and the snapshot.
+//! Finds intact copies of damaged batches on this node: in memory, a table's rows, the Raft log and the snapshot.
 //!
 //! A peer that is asked for a batch which it can't read makes the same search, and then supplies it.
 
@@ -97,6 +97,10 @@ impl Search {
             let batch = LogRange { log, offsets: first..rest.offsets.start };
             match unverified.fingerprint(&key)? {
                 Some(print) => {
+                    if let Some(row) = self.view.batch_from_rows(&key, &print)? {
+                        self.keep(log, first, row)?;
+                        continue;
+                    }
                     self.recognisable.entry(print).or_default().push((name.clone(), key))
                 }
                 None => self.unrecognisable.push(batch.clone()),

@@ -146,7 +146,7 @@ impl<'a> Sources<'a> {
         let is_wanted =
             |found: &&Recovered| found.records.has(range.log, first) && found.cut == cut;
         if let Some(found) = self.recovered.iter().find(is_wanted) {
-            self.used.insert("this node's Raft log or snapshot".to_owned());
+            self.used.insert("this node's Raft log, snapshot or rows".to_owned());
             return Ok(vec![found.row.clone()]);
         }
         let reached = target.applied().unwrap_or_default().index;

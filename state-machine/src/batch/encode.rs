@@ -41,6 +41,13 @@ pub fn encode<'a>(records: impl IntoIterator<Item = RecordRef<'a>>) -> Bytes {
     out.freeze()
 }
 
+/// The batch of these serialized records.
+pub(crate) fn of_serialized<'a>(records: impl Iterator<Item = &'a [u8]>) -> Bytes {
+    let mut out = BytesMut::new();
+    records.for_each(|record| put_field(&mut out, FIELD_1, record));
+    out.freeze()
+}
+
 fn record_len(record: &RecordRef<'_>) -> usize {
     let headers = record.headers.iter().map(|(key, value)| field_len(header_len(key, value)));
     unless_empty_len(record.value)

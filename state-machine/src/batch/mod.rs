@@ -12,6 +12,7 @@ mod walk;
 use bytes::Bytes;
 pub use quorate_packing::{Packed, Packing};
 
+pub(crate) use self::encode::of_serialized;
 pub use self::{
     body::Body,
     encode::{RecordRef, encode},

@@ -1,4 +1,4 @@
-//! Recognises the intact copy of a damaged batch in a Raft entry.
+//! Recognises the intact copy of a damaged batch in a Raft entry, or in a table's rows.
 //!
 //! An entry doesn't say at which offset its batch was stored. But the stored header has a checksum
 //! of its own, so it usually survives the damage.
@@ -7,12 +7,15 @@ use std::ops::ControlFlow::Break;
 
 use bytes::Bytes;
 
-use super::Reader;
+use super::{Reader, StoredRow, lost::unless_damaged};
 use crate::{
+    batch,
     command::{CommandView, CopiedBatch},
     entry::{EntryView, PartHeader},
     keys::{self, BATCH, BatchKey},
     store::Pointer,
+    table::compaction::page::{Page, ROW_BYTES, Size},
+    types::Offset,
     view::{View, ViewError},
 };
 
@@ -48,6 +51,29 @@ impl<V: View> Reader<V> {
             Err(error) if !error.is_damage() => Err(error),
             _ => Ok(found),
         }
+    }
+
+    /// The batch with this key and fingerprint, if a table still has all its records as rows.
+    pub fn batch_from_rows(
+        &self,
+        key: &BatchKey,
+        print: &Fingerprint,
+    ) -> Result<Option<StoredRow>, ViewError> {
+        let (header, _) =
+            PartHeader::parse(&print.header).map_err(ViewError::damaged("a batch's row"))?;
+        let log = key.incarnation;
+        let end = key.last_offset.0.saturating_add(1);
+        let offsets = Offset(end.saturating_sub(header.count.into()))..Offset(end);
+        let count = header.count as usize;
+        let size = Size { rows: count, bytes: print.length + count * ROW_BYTES };
+        let page = Page::current(&self.view, log, offsets.clone(), size)
+            .and_then(|page| page.with_replaced(&self.view, log, offsets, size));
+        let Some(page) = unless_damaged(page)? else { return Ok(None) };
+        let records = batch::of_serialized(page.rows.iter().map(|row| &row.record[..]));
+        let value = [&print.header[..], &records[..]].concat().into();
+        let row = StoredRow { key: key.key(), value };
+        let is_same = records.len() == print.length && row.batch(log, key.last_offset).is_ok();
+        Ok(is_same.then_some(row))
     }
 }
 

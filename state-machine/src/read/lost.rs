@@ -66,7 +66,7 @@ impl LogRange {
     }
 }
 
-fn unless_damaged<T>(read: Result<T, ViewError>) -> Result<Option<T>, ViewError> {
+pub(super) fn unless_damaged<T>(read: Result<T, ViewError>) -> Result<Option<T>, ViewError> {
     match read {
         Err(error) if error.is_damage() => Ok(None),
         read => read.map(Some),

@@ -1,27 +1,36 @@
 //! A batch without an intact copy holds up the backup and the mirror of its own log only.
 
 use super::*;
+use crate::sites::TestTable;
+
+const MARK: &str = "ROTTEN-RECORD";
 
 const GIVE_UP: [&str; 10] =
     ["log", "give-up", "clicks", "--from", "3", "--before", "4", "--yes", "--timeout", "60s"];
 
 /// Appends a batch to `clicks`, and damages it in the state and in the Raft log.
 fn lose_a_batch(cluster: &mut Cluster) {
-    const MARK: &str = "ROTTEN-RECORD";
     let record = format!("{MARK}{}", quorate_local::noise(1, 3000));
     let output =
         cluster.quorate_with(&["append", "clicks", "--format", "whole"], record.as_bytes());
     assert!(output.status.success(), "{output:?}");
     append(cluster, "clicks", 2);
+    damage_the_mark(cluster);
+    append(cluster, "orders", 2);
+}
+
+/// Leaves RocksDB's table files intact, which have the small rows of tables.
+fn damage_the_mark(cluster: &mut Cluster) {
     cluster.stop_node(1);
     for (path, mut bytes) in files(&cluster.data_of(1)) {
-        if let Some(at) = bytes.windows(MARK.len()).position(|found| found == MARK.as_bytes()) {
+        if let Some(at) = bytes.windows(MARK.len()).position(|found| found == MARK.as_bytes())
+            && path.extension().is_none_or(|end| end != "sst")
+        {
             bytes[at] = b'?';
             fs::write(path, bytes).expect("writable");
         }
     }
     cluster.start_node(1);
-    append(cluster, "orders", 2);
 }
 
 #[track_caller]
@@ -81,4 +90,20 @@ fn the_mirror_of_other_logs_continues_and_proves_no_age() {
     source.ok(&GIVE_UP);
     mirror.wait("a proven age", |_| link()["age_ms"].is_u64());
     assert_has_one_placeholder(&mirror, "clicks");
+}
+
+/// Writes one large batch of 12 small records, which marks the row `a` and deletes `b`.
+fn write_marked_rows(table: &TestTable<'_>) {
+    let row = |n| format!("c{n}={}", quorate_local::noise(n, 300).replace(' ', "_"));
+    let rows: Vec<String> = (0..10).map(row).collect();
+    table.write(&format!("a={MARK} b {}", rows.join(" ")));
+}
+
+#[test]
+fn the_rows_of_a_table_repair_its_batch() {
+    let mut cluster = Cluster::of(1);
+    write_marked_rows(&TestTable(&cluster, "t").create());
+    append(&cluster, "orders", 2);
+    damage_the_mark(&mut cluster);
+    cluster.wait("the repair", |_| text(&cluster.quorate(&["read", "t"]).stdout).contains(MARK));
 }
