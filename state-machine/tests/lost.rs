@@ -36,7 +36,7 @@ fn key(group: &Group, offset: u64) -> BatchKey {
 
 fn give_up(first: u64, key: BatchKey) -> GiveUpRecords {
     let placeholders = Placeholders { shown: key.incarnation, first_offset: Offset(first), key };
-    GiveUpRecords { name: name(), placeholders }
+    GiveUpRecords { name: name(), placeholders, compact_before: None }
 }
 
 fn trim(before: u64) -> TrimLog {
@@ -151,5 +151,44 @@ fn a_batch_is_made_again_from_rows_only_if_they_have_all_its_records() {
         // Only a topic keeps replaced rows.
         group.ok(tables::write(&[("a", Some("3"))], &[]));
         assert_eq!(from_rows(&group), policy.and(stored));
+    }
+}
+
+fn compacting(group: &Group, first: u64, before: u64) -> GiveUpRecords {
+    GiveUpRecords { compact_before: Some(Offset(before)), ..give_up(first, key(group, first)) }
+}
+
+#[test]
+fn a_table_keeps_all_rows_and_shows_no_placeholder() {
+    let deleting = Policy::CompactAndDelete { max_age_ms: None, max_bytes: None };
+    for policy in [None, Some(Policy::Compact), Some(deleting)] {
+        let mut group = table(policy);
+        group.ok(tables::write(&[("d", Some("3"))], &[]));
+        for command in
+            [give_up(2, key(&group, 2)), compacting(&group, 2, 4), compacting(&group, 2, 7)]
+        {
+            assert!(matches!(group.run(command), Err(Refused::NotGivenUp { .. })));
+        }
+        let mut other = damaged(&group, key(&group, 2));
+        group.ok(compacting(&group, 2, 5));
+        other.apply(&group.items[group.items.len() - 1..]).unwrap();
+        assert!(other.rows().eq(group.state.rows()));
+
+        let log = group.log();
+        assert_eq!(log.start_offset, Offset(5));
+        let all = (Offset(0), log.next_offset);
+        let rows = other.reader().unwrap().rows_by_offset(&log, all, (10, 1000)).unwrap();
+        assert_eq!(Vec::from_iter(rows.iter().map(|row| row.offset.0)), [2, 3, 4, 5]);
+    }
+}
+
+#[test]
+fn intact_records_without_rows_are_not_compacted() {
+    let mut group = filled(FormatLevel::SERVICE);
+    let command = compacting(&group, 2, 4);
+    assert!(matches!(group.run(command.clone()), Err(Refused::NotGivenUp { .. })));
+    for policy in [Policy::Delete, Policy::Compact] {
+        group.ok(set_policy(policy));
+        assert!(matches!(group.run(command.clone()), Err(Refused::NotGivenUp { .. })));
     }
 }

@@ -127,7 +127,7 @@ pub(super) async fn trim(
         before: Offset(request.before_offset),
         incarnation: request.incarnation.map(Incarnation),
     };
-    check_new_start(context, group, &command)?;
+    check_new_start(context, group, &command.name, command.before)?;
     let (outcome, (incarnation, start)) =
         context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
@@ -135,21 +135,25 @@ pub(super) async fn trim(
 }
 
 /// Refuses a trim that ends at a damaged key. If no replica has that key, none could apply it.
-fn check_new_start(context: &Context, group: GroupId, trim: &TrimLog) -> Result<(), ApiError> {
+pub(super) fn check_new_start(
+    context: &Context,
+    group: GroupId,
+    name: &LogName,
+    before: Offset,
+) -> Result<(), ApiError> {
     let replica = context.replicas.get(group)?;
     if replica.group().role() != Role::Leader {
         return Ok(());
     }
     let view = replica.group().view()?;
-    let keeps_some =
-        |log: &LogDescription| log.start_offset < trim.before && trim.before < log.next_offset;
-    let Some(log) = view.log(&trim.name)?.filter(keeps_some) else { return Ok(()) };
-    let kept = LogRange { log: log.incarnation, offsets: trim.before..log.next_offset };
+    let keeps_some = |log: &LogDescription| log.start_offset < before && before < log.next_offset;
+    let Some(log) = view.log(name)?.filter(keeps_some) else { return Ok(()) };
+    let kept = LogRange { log: log.incarnation, offsets: before..log.next_offset };
     let Some(damaged) = runtime::in_place(|| view.damaged_keys(&kept))? else { return Ok(()) };
     Err(ApiError::corrupt(format!(
         "the log can't begin at offset {}, which is damaged on the leader; nothing was trimmed. Try \
          again after the repair. The next offset at which it can begin is {}",
-        trim.before, damaged.offsets.end
+        before, damaged.offsets.end
     )))
 }
 

@@ -8,7 +8,9 @@ use quorate_state_machine::{
     command::GiveUpRecords, level::FormatLevel, lost::Placeholders, types::Offset,
 };
 
-use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError, levels, read};
+use super::{
+    access::Caller, admin::Admin, context::Deadline, errors::ApiError, levels, logs, read,
+};
 use crate::{raft::group::Role, repair::loss::NotLost, runtime};
 
 impl Admin {
@@ -37,17 +39,20 @@ impl Admin {
                 format!("offset {first_offset} of log {name:?} was not given up: {why}"),
             )
         };
+        let compact_before = request.compact.then_some(Offset(request.to_offset));
+        if let Some(done) =
+            runtime::in_place(|| view.placeholders_at(log.incarnation, first_offset))?
+            && compact_before.is_none_or(|before| before <= log.start_offset)
+        {
+            let next_offset = compact_before.unwrap_or(done.offsets().end).0;
+            return Ok(GiveUpRecordsResponse { next_offset });
+        }
         if !(log.start_offset..log.next_offset).contains(&first_offset) {
             let why = format!(
                 "the log begins at {}, and ends before {}",
                 log.start_offset, log.next_offset
             );
             return Err(refusal(ErrorKind::Invalid, why));
-        }
-        if let Some(done) =
-            runtime::in_place(|| view.placeholders_at(log.incarnation, first_offset))?
-        {
-            return Ok(GiveUpRecordsResponse { next_offset: done.offsets().end.0 });
         }
         let confirm = async {
             let lost_nodes = &request.lost_nodes;
@@ -68,9 +73,12 @@ impl Admin {
             let why = format!("a batch is lost as a whole, and this one ends before {next_offset}");
             return Err(refusal(ErrorKind::Invalid, why));
         }
-        context
-            .execute(group.id, caller.asks(GiveUpRecords { name, placeholders }), deadline)
-            .await?;
+        if let Some(before) = compact_before {
+            logs::check_new_start(context, group.id, &name, before)?;
+        }
+        let command = GiveUpRecords { name, placeholders, compact_before };
+        context.execute(group.id, caller.asks(command), deadline).await?;
+        let next_offset = compact_before.map_or(next_offset, |before| before.0);
         tracing::warn!(
             log = request.log,
             first_offset = first_offset.0,

@@ -113,15 +113,15 @@ pub(super) fn advice(state: &GroupState, lost: &LogRange) -> Result<String, View
     let table = log.and_then(|log| log.table);
     let from = lost.offsets.start;
     let before = lost.offsets.end;
+    let upgrade = if state.level() < FormatLevel::SERVICE { "finish the upgrade and " } else { "" };
+    let command = format!("quorate log give-up LOG --from {from} --before {before}");
     let remedy = if table.is_some_and(|table| table.may_have_rows_in(&lost.offsets)) {
         format!(
-            "delete this table's records up to there by `quorate log trim LOG --before {before}`. \
-             That keeps its rows, unless its cleanup.policy includes delete"
+            "{upgrade}run `{command} --compact`. That keeps this table's rows, but also removes \
+             the earlier records from its log"
         )
     } else {
-        let upgrade =
-            if state.level() < FormatLevel::SERVICE { "finish the upgrade and " } else { "" };
-        format!("{upgrade}run `quorate log give-up LOG --from {from} --before {before}`")
+        format!("{upgrade}run `{command}`")
     };
     Ok(format!(
         "{SEARCH}. If the log has a mirror, save the records from there. Only if no other copy is \

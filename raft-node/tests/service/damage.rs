@@ -200,6 +200,7 @@ impl Scene {
             from_offset: offsets.start,
             to_offset: offsets.end,
             lost_nodes: lost_nodes.to_vec(),
+            compact: false,
         };
         let answer = self.cluster.admin(self.cluster.leader().await).give_up_records(request).await;
         Ok(answer?.into_inner().next_offset)

@@ -21,7 +21,7 @@ use crate::{
     table::{Limits, Table, compaction},
     types::{Incarnation, LogName, Offset, ReadLevel, WriterEpoch},
     values::LogMeta,
-    view::View,
+    view::{View, ViewError},
 };
 
 const CREATE: u8 = 2;
@@ -299,16 +299,27 @@ impl Replicated for TrimLog {
         }
         // A trim to the first offset, or below it, succeeds and removes nothing.
         if before > log.start_offset {
-            let trim = session.trim_to(name, &log, before)?;
-            session.remove_batches(name, &mut log, &trim)?;
-            retention::apply::schedule(session, &mut log, trim.first.as_ref());
-            retention::apply::schedule_acknowledged(session, &mut log);
-            session.set_log(name, Some(log.clone()));
+            raise_start(session, name, &mut log, before)?;
         }
         assert!(log.start_offset >= before, "no record before the trim offset stays readable");
         let accepted = (log.incarnation, log.start_offset);
         Ok(Done::accepted(Some(&log), accepted))
     }
+}
+
+/// Removes the records before `start`, and stores the log.
+pub(crate) fn raise_start<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    log: &mut LogMeta,
+    start: Offset,
+) -> Result<(), ViewError> {
+    let trim = session.trim_to(name, log, start)?;
+    session.remove_batches(name, log, &trim)?;
+    retention::apply::schedule(session, log, trim.first.as_ref());
+    retention::apply::schedule_acknowledged(session, log);
+    session.set_log(name, Some(log.clone()));
+    Ok(())
 }
 
 /// Raises a log's writer epoch.

@@ -2,15 +2,15 @@
 
 use super::Placeholders;
 use crate::{
-    access::{Action, Permission},
+    access::{self, Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
-    codec::{Input, Malformed, Output, put_text},
+    codec::{Input, Malformed, Output, put_option, put_text},
     command::{Kinds, Replicated, answer},
     keys,
     level::FormatLevel,
     logs,
     outcome::Refused,
-    types::{Incarnation, LogName},
+    types::{Incarnation, LogName, Offset},
     values::LogMeta,
     view::View,
 };
@@ -25,6 +25,10 @@ const GIVE_UP: u8 = 69;
 pub struct GiveUpRecords {
     pub name: LogName,
     pub placeholders: Placeholders,
+    /// Also makes a table's log begin at this offset, and keeps all rows. Archives, mirrors and
+    /// watchers derive rows from records, and would miss the lost changes. Below the log's start,
+    /// they read the rows instead.
+    pub compact_before: Option<Offset>,
 }
 
 answer!(GiveUpRecords => GivenUp(incarnation: Incarnation));
@@ -41,9 +45,25 @@ impl GiveUpRecords {
         if !is_stored {
             return Some("the log doesn't have all of them. It may just have been trimmed");
         }
-        log.table.as_ref().is_some_and(|table| table.may_have_rows_in(&offsets)).then_some(
-            "it is a table, and its copies would get wrong rows from placeholders. Trim it past \
-             those records instead, which keeps its rows unless its cleanup.policy includes delete",
+        let table = log.table.as_deref();
+        let Some(before) = self.compact_before else {
+            return table.is_some_and(|table| table.may_have_rows_in(&offsets)).then_some(
+                "it is a table, and its copies would get wrong rows from placeholders. Add \
+                 `--compact`, which keeps all rows, but also removes the earlier records from its log",
+            );
+        };
+        let Some(table) = table.filter(|table| table.compacts()) else {
+            return Some(
+                "`--compact` needs a table, or a topic whose cleanup.policy includes compact",
+            );
+        };
+        if !(offsets.end..=log.next_offset).contains(&before) {
+            return Some("`--before` must be between the end of the batch and the end of the log");
+        }
+        let intact_before = if before == offsets.end { offsets.start } else { before };
+        table.lacks_rows_before(intact_before).then_some(
+            "`--compact` would remove intact records that have no rows yet, because the topic's \
+             cleanup.policy has changed",
         )
     }
 }
@@ -55,10 +75,15 @@ impl Replicated for GiveUpRecords {
         out.push(GIVE_UP);
         put_text(out, self.name.as_str());
         self.placeholders.encode(out);
+        put_option(out, self.compact_before.map(|before| before.0));
     }
 
     fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        Ok(Self { name: input.log_name()?, placeholders: Placeholders::read(input)? })
+        Ok(Self {
+            name: input.log_name()?,
+            placeholders: Placeholders::read(input)?,
+            compact_before: input.option()?.map(Offset),
+        })
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -68,9 +93,15 @@ impl Replicated for GiveUpRecords {
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let placeholders = self.placeholders;
-        let log = or_refuse!(logs::find(session, self.name.as_str(), Some(placeholders.shown))?);
+        let name = self.name.as_str();
+        let mut log = or_refuse!(logs::find(session, name, Some(placeholders.shown))?);
         if let Some(why) = self.obstacle(&log) {
             let refused = Refused::NotGivenUp { log: self.name.clone(), why };
+            return Ok(Done::refused(Some(&log), refused));
+        }
+        if let Some(before) = self.compact_before
+            && let Some(refused) = access::check_trim(session, name, before)?
+        {
             return Ok(Done::refused(Some(&log), refused));
         }
         let mut listed = super::decode(session.row(&keys::placeholders())?.as_deref())?;
@@ -78,6 +109,9 @@ impl Replicated for GiveUpRecords {
         listed.push(placeholders);
         session.set_row(keys::placeholders(), Some(super::encode(&listed)));
         session.put_placeholders(placeholders);
+        if let Some(before) = self.compact_before {
+            logs::commands::raise_start(session, name, &mut log, before)?;
+        }
         Ok(Done::accepted(Some(&log), log.incarnation))
     }
 }

@@ -146,6 +146,9 @@ pub enum LogCommand {
         /// Give up the copies on this node too, which will never return; can be repeated
         #[arg(long, value_name = "ID")]
         lost_node: Vec<u64>,
+        /// For a table or a compacted topic: keep all rows, and remove all records up to --before
+        #[arg(long)]
+        compact: bool,
         /// Don't ask for confirmation; required in scripts
         #[arg(long)]
         yes: bool,

@@ -15,6 +15,7 @@ pub(super) async fn run(
     name: &str,
     offsets: Range<u64>,
     lost_nodes: &[u64],
+    compact: bool,
     is_confirmed: bool,
     output: Output,
 ) -> Result<(), Failure> {
@@ -26,6 +27,9 @@ pub(super) async fn run(
         output.note(
             "Nodes search neither mirrors, nor an archive that is not in their setting archive.url.",
         );
+        if compact {
+            output.note("All earlier records leave the log too. The rows stay.");
+        }
         let question = format!("Give up {} of {name} permanently?", describe(&offsets));
         confirm::ask(&question, "nothing was given up")?;
     }
@@ -38,6 +42,7 @@ pub(super) async fn run(
             from_offset: done.end,
             to_offset: offsets.end,
             lost_nodes: lost_nodes.to_vec(),
+            compact,
         };
         match group.give_up(&request).await {
             Ok(Ok(next_offset)) => done.end = next_offset,
@@ -50,8 +55,11 @@ pub(super) async fn run(
             Err(failure) => return Err(failure.at(format!("after giving up {}", describe(&done)))),
         }
     }
-    let document = json!({ "log": name, "from_offset": done.start, "to_offset": done.end });
+    let document = json!({ "log": name, "from_offset": done.start, "to_offset": done.end, "compacted": compact });
     output.answer(&document, || {
+        if compact {
+            return format!("{name} has all its rows, and no records before offset {}\n", done.end);
+        }
         format!("{name} has placeholders with the header quorate-lost at {}\n", describe(&done))
     })
 }

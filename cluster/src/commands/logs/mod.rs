@@ -69,8 +69,8 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
             output.answer_verbatim(&LogView::of(&log), || text(&log))
         }
         LogCommand::Trim { name, before } => trim(&client, name, *before, output).await,
-        LogCommand::GiveUp { name, from, before, lost_node, yes } => {
-            give_up::run(&client, name, *from..*before, lost_node, *yes, output).await
+        LogCommand::GiveUp { name, from, before, lost_node, compact, yes } => {
+            give_up::run(&client, name, *from..*before, lost_node, *compact, *yes, output).await
         }
         LogCommand::Delete { name, yes, if_unfinished } => {
             delete::run(&client, name, *yes, *if_unfinished, output).await

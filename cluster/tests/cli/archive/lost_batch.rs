@@ -107,3 +107,36 @@ fn the_rows_of_a_table_repair_its_batch() {
     damage_the_mark(&mut cluster);
     cluster.wait("the repair", |_| text(&cluster.quorate(&["read", "t"]).stdout).contains(MARK));
 }
+
+#[test]
+fn the_archive_and_the_mirror_of_a_table_get_the_rows_of_its_lost_batch() {
+    let (mirror, mut source) = Site::pair();
+    let folder = folder(&source);
+    let table = TestTable(&source, "t").create();
+    table.write("a=1 b=1");
+    once(&source, &[]);
+    write_marked_rows(&table);
+    table.write("a=3");
+    let rows = table.rows();
+    damage_the_mark(&mut source.cluster);
+    mirror.ok(&["mirror", "create", "dr", "--from", &source.profile, "--logs", "t"]);
+    let _runner = mirror.run("dr", &source, &[]);
+    let link = || mirror.json(&["mirror", "status", "dr"])["links"][0].take();
+    mirror.wait("the problem", |_| link().to_string().contains("no intact copy of offset 2"));
+
+    let command = "log give-up t --from 2 --before 14 --yes --timeout 60s --compact";
+    let command: Vec<&str> = command.split(' ').collect();
+    let refusal = source.quorate(&command[..command.len() - 1]);
+    assert!(text(&refusal.stderr).contains("Add `--compact`"), "{refusal:?}");
+    for _repeated in 0..2 {
+        source.ok(&command);
+    }
+    assert_eq!(TestTable(&source, "t").rows(), rows);
+    mirror.wait("a proven age", |_| link()["age_ms"].is_u64());
+    assert_eq!(TestTable(&mirror, "t").rows(), rows);
+    // It reports the gap, and so may exit with 1.
+    source.quorate(&["archive", "run", "--once", "--to", &folder]);
+    source.ok(&["archive", "accept-gap", &folder]);
+    source.ok(&["restore", "--archive", &folder, "--logs", "t", "--prefix", "saved/", "--yes"]);
+    assert_eq!(TestTable(&source, "saved/t").rows(), rows);
+}
