@@ -186,4 +186,4 @@ fn removals(certain: &ReadView, all: &ReadView) -> Result<Vec<UnconfirmedRemoval
 
 #[cfg(test)]
 #[path = "replay_tests.rs"]
-mod tests;
+pub(crate) mod tests;

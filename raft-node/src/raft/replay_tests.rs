@@ -13,7 +13,7 @@ use crate::log_store::{FrozenLog, GroupLog, LogStore, Options, RawEntry};
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 
-fn create(log: &str) -> Command {
+pub(crate) fn create(log: &str) -> Command {
     let name = LogName::new(log).unwrap();
     CreateLog {
         name,
@@ -26,7 +26,7 @@ fn create(log: &str) -> Command {
     .into()
 }
 
-fn append(log: &str) -> Command {
+pub(crate) fn append(log: &str) -> Command {
     Command::Append(vec![AppendPart {
         log: LogName::new(log).unwrap(),
         expected_offset: None,
@@ -40,7 +40,7 @@ fn append(log: &str) -> Command {
 }
 
 /// Entries of term 1, from index 0 on. The timestamp of each is 1000 plus its index. `None` is a blank entry.
-fn entries(commands: Vec<Option<Command>>) -> Vec<RawEntry> {
+pub(crate) fn entries(commands: Vec<Option<Command>>) -> Vec<RawEntry> {
     let entry = |(index, command): (u64, Option<Command>)| {
         let (kind, payload) = command.map_or_else(Default::default, |command| {
             let mut entry = EntryBuilder::new();
@@ -53,14 +53,14 @@ fn entries(commands: Vec<Option<Command>>) -> Vec<RawEntry> {
 }
 
 /// The files of a stopped node.
-struct Node {
-    store: Store,
-    log: GroupLog,
+pub(crate) struct Node {
+    pub(crate) store: Store,
+    pub(crate) log: GroupLog,
     _dir: TempDir,
 }
 
 impl Node {
-    async fn new(entries: Vec<RawEntry>, committed: u64, purged: Option<u64>) -> Self {
+    pub(crate) async fn new(entries: Vec<RawEntry>, committed: u64, purged: Option<u64>) -> Self {
         let dir = TempDir::new().unwrap();
         let options = Options { segment_bytes: SEGMENT_BYTES, ..Options::default() };
         let (all, _) = LogStore::open(&dir.path().join("log"), options).unwrap();
@@ -76,7 +76,7 @@ impl Node {
         Self { store, log: log.group(0), _dir: dir }
     }
 
-    fn applied(self, entries: &[RawEntry]) -> Self {
+    pub(crate) fn applied(self, entries: &[RawEntry]) -> Self {
         let item = |entry: &RawEntry| apply_item(&decode(entry.clone()).unwrap()).unwrap();
         self.store.apply(&entries.iter().map(item).collect::<Vec<ApplyItem>>()).unwrap();
         self

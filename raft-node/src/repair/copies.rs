@@ -21,6 +21,7 @@ use quorate_state_machine::{
 
 use super::Repair;
 use crate::{
+    log_store::GroupLog,
     member::NodeId,
     peer::{client::CallError, rows::RemoteView, transport::PeerAddress},
     raft::{
@@ -118,12 +119,13 @@ fn examine(group: &Group, log: Incarnation, offset: Offset) -> Result<CopyReply,
     let recovered = signals.recovered.lock().clone();
     let store = group.store();
     let view = store.view()?;
+    let raft_log = signals.log.lock().upgrade();
     let loss = match view.holding(log, offset)? {
         Holding::Intact(key) => {
             let key = key.key().to_vec().into();
             return Ok(CopyReply { key, ..reply(Verdict::Intact, "it has an intact copy") });
         }
-        Holding::Absent if !may_be_unapplied(group, &view, log, offset)? => {
+        Holding::Absent if !may_be_unapplied(raft_log.as_deref(), &view, log, offset)? => {
             return Ok(reply(Verdict::Absent, "it doesn't store that offset"));
         }
         Holding::Absent if vitals.applied_index < vitals.commit_index => {
@@ -187,12 +189,11 @@ fn not_recovered(mut loss: Loss, offset: Offset, recovered: &[Recovered]) -> Opt
 
 /// Whether the entries that `view` lacks may have this record. Installing a snapshot purges them.
 fn may_be_unapplied(
-    group: &Group,
+    raft_log: Option<&GroupLog>,
     view: &ReadView,
     log: Incarnation,
     offset: Offset,
 ) -> Result<bool, ViewError> {
-    let raft_log = group.state().damage.log.lock().upgrade();
     let Some(raft_log) = raft_log else { return Ok(true) };
     let known = view.name_of(log)?.map(|name| view.log(&name)).transpose()?.flatten();
     // Tables add records of their own, and copies may skip offsets. Any batch of theirs may be the one.
@@ -222,6 +223,10 @@ fn may_be_unapplied(
     }
     Ok(true)
 }
+
+#[cfg(test)]
+#[path = "unapplied_tests.rs"]
+mod unapplied_tests;
 
 #[cfg(test)]
 mod tests {
