@@ -16,7 +16,7 @@
 //!
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
-//! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
+//! `read`, `tidy`, `resting`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
 //! (the log of a stopped node), `space` and `overtake` (a full disk), `damage`, `correction`, `gap`,
 //! `lost_files`, `end_marker`.
 //!
@@ -38,6 +38,7 @@ mod overtake;
 mod prepare;
 mod read;
 mod recovery;
+mod resting;
 mod segment;
 mod shared;
 mod space;
@@ -50,7 +51,7 @@ mod tidy;
 mod writer;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
@@ -92,6 +93,8 @@ pub struct Options {
     /// many as one purge frees: a segment that is removed has to be allocated again soon, and the
     /// first write to each of its blocks is slower.
     pub kept_segments: usize,
+    /// Bytes that the groups keep on purpose. Only a longer log moves the entries of resting groups.
+    pub retain_bytes: u64,
     /// Payload bytes of entries kept in memory, for all groups together. Entries that are not
     /// written yet are always kept; admission bounds them.
     pub cache_bytes: u64,
@@ -115,6 +118,7 @@ impl Default for Options {
             segment_bytes: 64 * 1024 * 1024,
             spare_segments: 2,
             kept_segments: 8,
+            retain_bytes: 512 * 1024 * 1024,
             cache_bytes: 64 * 1024 * 1024,
             durability: Durability::Auto,
             store_id: [0; 16],
@@ -294,6 +298,8 @@ impl LogStore {
             at,
             number: next_batch,
             states,
+            last_changed_in: BTreeMap::new(),
+            bytes_to_move: 0,
             preparer,
             buffer: AlignedBuffer::new(1 << 20),
             evictions: Evictions::default(),

@@ -89,6 +89,11 @@ impl Table {
         self.slots.len()
     }
 
+    /// Size of all entries' frames, bytes.
+    pub fn frame_bytes(&self) -> u64 {
+        self.slots.iter().map(|slot| slot.frame_bytes() as u64).sum()
+    }
+
     pub fn slot(&self, index: u64) -> Option<&Slot> {
         self.slots.get(offset(index, self.first)?)
     }

@@ -8,6 +8,7 @@ mod lost_files;
 mod power_loss;
 mod reads;
 mod restarts;
+mod resting;
 mod spares;
 
 use std::{

@@ -13,7 +13,7 @@ use super::{
 };
 
 /// With more segments than this, the last needed entries are copied from the oldest one.
-const HELD_BEFORE_COPYING: usize = 4;
+pub(super) const HELD_BEFORE_COPYING: usize = 4;
 
 impl Writer {
     /// Frees segments, and copies the few entries that keep the oldest ones.
@@ -24,6 +24,7 @@ impl Writer {
             let Some(copied) = self.copy_forward(budget)? else { break };
             budget = budget.saturating_sub(copied);
         }
+        self.bytes_to_move = self.bytes_worth_moving();
         Ok(())
     }
 
@@ -68,7 +69,7 @@ impl Writer {
     /// later ones. Also, each start begins a segment, which may get few entries. Returns how many
     /// bytes were copied; `None` if the segment stays, because it has too many needed entries, or
     /// the current one too little space.
-    fn copy_forward(&mut self, budget: u64) -> io::Result<Option<u64>> {
+    pub(super) fn copy_forward(&mut self, budget: u64) -> io::Result<Option<u64>> {
         assert!(self.segments.len() > 1, "entries are never copied within one segment");
         let oldest = self.segments[0].clone();
         let space = self.options.segment_bytes - self.at;

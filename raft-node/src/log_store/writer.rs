@@ -71,6 +71,10 @@ pub(super) struct Writer {
     pub number: u64,
     /// The states as written. The tables also include the queued calls.
     pub states: BTreeMap<u32, GroupLogState>,
+    /// The segment in which the end of each group's log has last changed, since the log was opened.
+    pub last_changed_in: BTreeMap<u32, u64>,
+    /// What is left of the current segment's share for the entries of resting groups.
+    pub bytes_to_move: u64,
     pub preparer: Preparer,
     pub buffer: AlignedBuffer,
     pub evictions: Evictions,
@@ -197,6 +201,7 @@ impl Writer {
                 complete(completion, Ok(()));
             }
         }
+        self.move_resting()?;
         if sheds_damage {
             if self.current().is_damaged() { self.roll(&mut []) } else { self.tidy() }?;
         }
@@ -339,6 +344,7 @@ impl Writer {
             let state = self.states.entry(group.number).or_default();
             let mut table = group.table();
             let mut newest = None;
+            let last_before = state.last;
             for piece in run {
                 let Frame { kind, index, .. } = piece.frame;
                 state.assert_accepts(&piece.frame);
@@ -368,6 +374,9 @@ impl Writer {
                 at += frame_len(piece.payload.len());
             }
             drop(table);
+            if state.last != last_before {
+                self.last_changed_in.insert(group.number, segment.id);
+            }
             if let Some(upto) = newest {
                 self.evictions.written(group, upto);
             }

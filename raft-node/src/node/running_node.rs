@@ -416,6 +416,7 @@ pub(super) async fn open_log(config: &Config, identity: &NodeIdentity) -> Result
     let options = LogOptions {
         segment_bytes: config.log.segment_bytes(),
         kept_segments: given_back_at_once(config.log),
+        retain_bytes: config.log.retain_bytes(),
         cache_bytes: config.log.cache_bytes(),
         durability: match config.log.durability {
             crate::config::Durability::Auto => Durability::Auto,

@@ -305,6 +305,7 @@ fn options(disk: &Arc<VolatileDisk>) -> Options {
     Options {
         segment_bytes: 64 * 1024,
         spare_segments: 1,
+        retain_bytes: 0,
         cache_bytes: 20_000,
         durability: Durability::Fdatasync,
         disk: disk.clone(),
