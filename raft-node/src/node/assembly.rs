@@ -236,6 +236,7 @@ pub(super) fn prepare<L>(
 
     let parts = Parts {
         repair: repairs.then(|| repair.clone()),
+        auto_replace: false,
         settings,
         log_of,
         layout,

@@ -160,13 +160,15 @@ impl<L: RaftLog + LogSize> Groups<L> {
     }
 
     async fn open_unless_damaged(&self, replica: ReplicaId) -> Result<Option<Arc<Replica>>, Fatal> {
-        if let Some(repairing) = self.waiting.take_ended(replica) {
+        let opened = if let Some(repairing) = self.waiting.take_ended(replica) {
             let sources = repairing.done().await?;
-            return self.parts.open_repaired(replica, &sources).await.map(Some);
+            self.parts.open_repaired(replica, &sources).await
         } else if self.waiting.of(replica.group).is_some() {
             return Ok(None);
-        }
-        match self.parts.open(replica).await {
+        } else {
+            self.parts.open(replica).await
+        };
+        match opened {
             Ok(opened) => Ok(Some(opened)),
             Err(NotOpened::Failed(fatal)) => Err(fatal),
             Err(NotOpened::Damaged(damaged)) => {

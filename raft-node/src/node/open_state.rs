@@ -1,8 +1,12 @@
 //! Opens a replica's state, and decides whether its core can start with it.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
-use quorate_state_machine::types::LogIndex;
+use quorate_state_machine::{
+    store::StoreError,
+    types::{GroupId, LogIndex},
+    view::ViewError,
+};
 
 use super::{
     Fatal,
@@ -41,7 +45,9 @@ impl<L: RaftLog + LogSize> Parts<L> {
     ) -> Result<Arc<GroupState>, NotOpened> {
         let id = replica.group;
         let opened = self.open_state(replica).await;
-        let Some(repair) = &self.repair else { return Ok(opened?) };
+        let Some(repair) = &self.repair else {
+            return Ok(opened.map_err(|error| failure(id, &error))?);
+        };
         let segments = log.in_segments();
         let damaged_entry =
             runtime::blocking(move || segments?.last_damaged_entry()).await.map(LogIndex);
@@ -52,12 +58,13 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let damaged = |fatal: Fatal, own| {
             repair.findings.found(&Subject::State(id), &fatal);
             let dir = self.settings.data_dir.join(identity::replica_dir(replica));
-            let replica = Unopened { group: id, dir, own, damaged_entry };
+            let exit_rebuilds = self.auto_replace && fatal.proven;
+            let replica = Unopened { group: id, dir, own, damaged_entry, exit_rebuilds };
             NotOpened::Damaged(Box::new(Damaged { replica, fatal }))
         };
         let state = match opened {
-            Err(fatal) if fatal.proven => return Err(damaged(fatal, None)),
-            opened => opened?,
+            Err(error) if is_unreadable(&error) => return Err(damaged(failure(id, &error), None)),
+            opened => opened.map_err(|error| failure(id, &error))?,
         };
         if state.store().applied().map(|at| at.index) < damaged_entry {
             let what = format!("the Raft log of group {id} is damaged");
@@ -75,10 +82,10 @@ impl<L: RaftLog + LogSize> Parts<L> {
         Ok(state)
     }
 
-    async fn open_state(&self, replica: ReplicaId) -> Result<Arc<GroupState>, Fatal> {
+    async fn open_state(&self, replica: ReplicaId) -> io::Result<Arc<GroupState>> {
         let (id, initial) = (replica.group, self.settings.me.groups);
         let mut attempt = 1;
-        let error = loop {
+        loop {
             let (data_dir, cache_bytes) =
                 (self.settings.data_dir.clone(), self.settings.tail_cache_bytes);
             let (options, metrics) = (self.settings.store.clone(), self.metrics.clone());
@@ -98,16 +105,34 @@ impl<L: RaftLog + LogSize> Parts<L> {
                 Err(error) => error,
             };
             if attempt == FULL_DISK_ATTEMPTS || !is_disk_full(&error) {
-                break error;
+                return Err(error);
             }
             attempt += 1;
             runtime::sleep(FULL_DISK_PAUSE).await;
-        };
-        if takes_later_build(&error) {
-            return Err(Fatal::new(ExitCode::Config, format!("group {id}: {error}")));
         }
-        let is_damaged = is_damaged(&error);
-        let what = format!("the state of group {id} can't be opened");
-        Err(storage(&what, error).proven_if(is_damaged))
+    }
+}
+
+/// The node's exit if a state can't be opened, and is not repaired.
+fn failure(id: GroupId, error: &io::Error) -> Fatal {
+    if takes_later_build(error) {
+        return Fatal::new(ExitCode::Config, format!("group {id}: {error}"));
+    }
+    storage(&format!("the state of group {id} can't be opened"), error).proven_if(is_damaged(error))
+}
+
+/// Whether a file of the state is wrong, missing or on a bad sector. A new state would not help with
+/// other failures, such as wrong permissions or too many open files.
+fn is_unreadable(error: &io::Error) -> bool {
+    let Some(inner) = error.get_ref() else { return error.raw_os_error() == Some(libc::EIO) };
+    match inner.downcast_ref::<StoreError>() {
+        Some(
+            StoreError::Damaged { .. }
+            | StoreError::NotAStore { .. }
+            | StoreError::BadSector { .. },
+        ) => true,
+        Some(StoreError::Io { source, .. }) => is_unreadable(source),
+        Some(_) => false,
+        None => inner.downcast_ref::<ViewError>().is_some_and(ViewError::is_damage),
     }
 }

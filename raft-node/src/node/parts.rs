@@ -58,6 +58,8 @@ pub(super) struct Parts<L> {
     pub freshness: Arc<NodeFreshness>,
     /// `None` if damage is not repaired on this node.
     pub repair: Option<Arc<Repair>>,
+    /// An exit with proven damage rebuilds the node (`membership.auto_replace`).
+    pub auto_replace: bool,
     /// Set when a core stops unexpectedly.
     pub failed: watch::Sender<Option<Fatal>>,
 }
@@ -79,15 +81,18 @@ impl<L: RaftLog + LogSize> Parts<L> {
         }))
     }
 
-    /// Opens a replica with its new state from `sources`. Damage to that state is fatal, because the
-    /// disk has just written it.
+    /// Opens a replica with its new state from `sources`. A wrong checksum is then fatal, because
+    /// the disk has just written it.
     pub(super) async fn open_repaired(
         &self,
         replica: ReplicaId,
         sources: &str,
-    ) -> Result<Arc<Replica>, Fatal> {
+    ) -> Result<Arc<Replica>, NotOpened> {
         let open = self.open_replica(replica, Some(sources));
-        Ok(self.consensus.for_group(replica.group, open).await?)
+        match self.consensus.for_group(replica.group, open).await {
+            Err(NotOpened::Damaged(damaged)) if damaged.fatal.proven => Err(damaged.fatal.into()),
+            opened => opened,
+        }
     }
 
     async fn open_replica(

@@ -146,7 +146,8 @@ impl RunningNode {
         let reserve = settings.reserve.clone();
         runtime::spawn(log_space::run(log_store.space(), reserve.clone()));
         runtime::spawn(reserve.keep(config.data_dir.clone(), config.disk.reserve_bytes()));
-        let base = assembly::prepare(settings, seams, false)?;
+        let mut base = assembly::prepare(settings, seams, false)?;
+        base.parts.auto_replace = config.membership.auto_replace;
         let file_watch = edge.spawn(base.repair.clone().watch_files(files, log_store.clone()));
         let is_open = CancellationToken::new();
         let _on_return = is_open.clone().drop_guard();

@@ -27,8 +27,8 @@ pub(super) const CURRENT: &str = "CURRENT";
 const STATE_PREFIX: &str = "state-";
 pub(super) const SNAPSHOTS: &str = "snapshots";
 
-fn damaged(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn damaged(dir: &Path, why: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, StoreError::Damaged { dir: dir.to_owned(), why })
 }
 
 /// Numbered entries of `dir` whose names are `prefix` + number, with the number.
@@ -64,12 +64,8 @@ pub fn current(dir: &Path) -> io::Result<PathBuf> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             let name = format!("{STATE_PREFIX}1");
             if let Some(earlier) = earlier_data(dir, &dir.join(&name))? {
-                return Err(damaged(format!(
-                    "{} is missing, but {} exists; the replica's data is damaged: get it from the \
-                     others (`quorate-node rebuild`)",
-                    dir.join(CURRENT).display(),
-                    earlier.display()
-                )));
+                let why = format!("{CURRENT} is missing, but {} exists", earlier.display());
+                return Err(damaged(dir, why));
             }
             // The first start. If an earlier one crashed before CURRENT was written, nothing relies
             // on what it left.
@@ -82,12 +78,14 @@ pub fn current(dir: &Path) -> io::Result<PathBuf> {
     let path = dir.join(&name);
     if !name.starts_with(STATE_PREFIX) || !path.is_dir() {
         let why = format!("{CURRENT} names {name:?}, which is not a state directory of this group");
-        let error = StoreError::Damaged { dir: dir.to_owned(), why };
-        return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        return Err(damaged(dir, why));
     }
     for (_, other) in numbered(dir, STATE_PREFIX)? {
-        if other != path {
-            fs::remove_dir_all(&other)?;
+        // It may be the unreadable state that a repair has replaced.
+        if other != path
+            && let Err(error) = fs::remove_dir_all(&other)
+        {
+            tracing::warn!(path = %other.display(), %error, "can't remove an unused state");
         }
     }
     Ok(path)
@@ -375,7 +373,7 @@ mod tests {
         fs::write(current(dir.path()).unwrap().join("1.sst"), "data").unwrap();
         fs::remove_file(dir.path().join(CURRENT)).unwrap();
         let error = current(dir.path()).unwrap_err();
-        assert!(error.to_string().contains("quorate-node rebuild"), "{error}");
+        assert!(crate::raft::state_machine::is_damaged(&error), "{error}");
         assert!(dir.path().join("state-1/1.sst").exists(), "nothing was changed");
     }
 

@@ -25,7 +25,7 @@ use crate::{
     backoff::Backoff,
     disk::full::is_disk_full,
     raft::{
-        generations,
+        generations, inspection,
         log_storage::RaftLog,
         state_machine::{GroupState, snapshot_index_in},
     },
@@ -36,12 +36,16 @@ use crate::{
 /// The pauses between attempts. They stay short, because the group lacks a voter meanwhile.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 
-/// The repair is given up when this node's own storage has failed this many attempts in a row.
+/// This node's own storage counts as broken when it has failed this many attempts in a row.
 const LOCAL_FAILURES: u32 = 5;
 
-const ADVICE: &str = "The replica is out of service, and its files are kept. Its repair needs a \
-    majority of the group, so start the nodes that are down. If that majority is lost, see the \
-    manual, \"Recovery\"";
+const OUT_OF_SERVICE: &str = "The replica is out of service, and its files are kept";
+
+const NEEDS_MAJORITY: &str = "Its repair needs a majority of the group, so start the nodes that \
+    are down. If that majority is lost, see the manual, \"Recovery\"";
+
+const NEEDS_STORAGE: &str = "This node's storage keeps failing, so check the disk. If the repair \
+    still fails, stop this node and run `quorate-node rebuild`";
 
 /// A replica that needs a new state before it can start.
 pub struct Unopened {
@@ -51,6 +55,18 @@ pub struct Unopened {
     pub own: Option<Arc<ReadView>>,
     /// The last entry of its Raft log that can't be read.
     pub damaged_entry: Option<LogIndex>,
+    /// The node rebuilds itself if the repair is given up. Otherwise an exit would only stop its other groups.
+    pub exit_rebuilds: bool,
+}
+
+impl Unopened {
+    /// Whether its state opens for reading.
+    async fn is_readable(&self) -> bool {
+        let dir = self.dir.clone();
+        let open = move || Ok::<_, RepairError>(inspection::view_in(&generations::current(&dir)?)?);
+        let opened = runtime::blocking(open).await;
+        opened.inspect_err(|error| tracing::debug!(%error, "the state can't be read")).is_ok()
+    }
 }
 
 /// Why waiting would not lead to a repair.
@@ -93,6 +109,8 @@ impl Repair {
         let subject = Subject::State(replica.group);
         let mut backoff = BACKOFF;
         let mut local_failures = 0;
+        // Read errors may pass, and an operator may put a missing file back.
+        let may_recover = replica.damaged_entry.is_none() && !replica.is_readable().await;
         loop {
             let began = runtime::now();
             let error = match self.attempt(&replica, log).await {
@@ -102,20 +120,26 @@ impl Repair {
             local_failures = if is_local_failure(&error) { local_failures + 1 } else { 0 };
             if self.peers(replica.group).is_empty() {
                 return Err(Unrepairable::Alone(error));
-            } else if local_failures == LOCAL_FAILURES {
+            } else if local_failures == LOCAL_FAILURES && replica.exit_rebuilds {
                 return Err(Unrepairable::Storage(error));
             }
-            tracing::error!(%error, "can't repair {subject} yet. {ADVICE}");
-            self.findings.blocked(&subject, format!("{}. {ADVICE}", error.summary()));
+            let advice =
+                if local_failures >= LOCAL_FAILURES { NEEDS_STORAGE } else { NEEDS_MAJORITY };
+            tracing::error!(%error, "can't repair {subject} yet. {OUT_OF_SERVICE}. {advice}");
+            self.findings
+                .blocked(&subject, format!("{}. {OUT_OF_SERVICE}. {advice}", error.summary()));
             // An attempt that copies a large state before it fails must not keep the disk busy.
             let has_copied = !matches!(error, RepairError::NoState);
             let rest = if has_copied { began.elapsed() * 4 } else { Duration::ZERO };
             runtime::sleep(backoff.next_pause().max(rest)).await;
+            if may_recover && replica.is_readable().await {
+                return Ok("its own files, which can be read again".to_owned());
+            }
         }
     }
 
     async fn attempt(&self, replica: &Unopened, log: &impl RaftLog) -> Result<String, RepairError> {
-        let Unopened { group, dir, own, damaged_entry } = replica;
+        let Unopened { group, dir, own, damaged_entry, .. } = replica;
         let mut sources = Sources::new(self, *group, None);
         sources.own.clone_from(own);
         let new = make(&mut sources, dir, log, *damaged_entry).await?.close()?;

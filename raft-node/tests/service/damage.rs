@@ -3,6 +3,7 @@
 mod deleted;
 mod dropping;
 mod lost;
+mod read_errors;
 mod readers;
 mod rows;
 mod starts;

@@ -1,4 +1,4 @@
-//! A node that lost a part of its data directory has forgotten promises, so it must not come back.
+//! A node that lost a part of its Raft log has forgotten promises, so it must not come back.
 //! It exits with the reason, and the others continue without it.
 
 use std::fs;
@@ -6,7 +6,7 @@ use std::fs;
 use crate::service::{append, cluster::Cluster, create};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_a_part_of_its_data_refuses_to_start() {
+async fn a_node_that_lost_its_raft_log_refuses_to_start() {
     let mut cluster = Cluster::start(3, "").await;
     let leader = cluster.leader().await;
     let victim = (leader + 1) % 3;
@@ -14,31 +14,23 @@ async fn a_node_that_lost_a_part_of_its_data_refuses_to_start() {
     append(&mut cluster.logs(leader), "a", &["0"]).await;
     let data = cluster.data_dir(victim);
     let aside = data.with_extension("aside");
-    for part in ["log", "groups/0/CURRENT"] {
-        let leader = cluster.leader().await;
-        let done = append(&mut cluster.logs(leader), "a", &["all have it"]).await;
-        let index = done.stamp.expect("where it is").log_index;
-        cluster.wait_for(victim, "has it too", |g| g.applied_index >= index).await;
-        cluster.kill(victim);
-        let lost = data.join(part);
-        let was_directory = lost.is_dir();
-        fs::rename(&lost, &aside).expect("taking it away");
-        if was_directory {
-            fs::create_dir(&lost).expect("an empty one");
-        }
-        cluster.run(victim);
-        let (code, last) = cluster.ended(victim).await;
-        assert!(code.is_some_and(|code| code == 78 || code == 74), "{part}: {code:?} {last}");
-        assert!(last.contains("quorate-node rebuild"), "{part}: no advice in the message: {last}");
+    let done = append(&mut cluster.logs(leader), "a", &["all have it"]).await;
+    let index = done.stamp.expect("where it is").log_index;
+    cluster.wait_for(victim, "has it too", |g| g.applied_index >= index).await;
+    cluster.kill(victim);
+    let lost = data.join("log");
+    fs::rename(&lost, &aside).expect("taking it away");
+    fs::create_dir(&lost).expect("an empty one");
+    cluster.run(victim);
+    let (code, last) = cluster.ended(victim).await;
+    assert!(code.is_some_and(|code| code == 78 || code == 74), "{code:?} {last}");
+    assert!(last.contains("quorate-node rebuild"), "no advice in the message: {last}");
 
-        let leader = cluster.leader().await;
-        append(&mut cluster.logs(leader), "a", &["without it"]).await;
-        if was_directory {
-            fs::remove_dir(&lost).expect("nothing was written there");
-        }
-        fs::rename(&aside, &lost).expect("putting it back");
-        cluster.run(victim);
-    }
+    let leader = cluster.leader().await;
+    append(&mut cluster.logs(leader), "a", &["without it"]).await;
+    fs::remove_dir(&lost).expect("nothing was written there");
+    fs::rename(&aside, &lost).expect("putting it back");
+    cluster.run(victim);
     let leader = cluster.leader().await;
     let done = append(&mut cluster.logs(leader), "a", &["whole again"]).await;
     let index = done.stamp.expect("where it is").log_index;

@@ -5,7 +5,7 @@ use quorate_proto::{
     v1::DescribeLogRequest,
 };
 
-use super::*;
+use super::{read_errors::ReadErrors, *};
 use crate::service::{
     access::{by, closed},
     append, placement,
@@ -201,4 +201,33 @@ async fn a_node_whose_own_files_prevent_the_repair_is_rebuilt_automatically() {
     cluster.run(0);
     page_has(&cluster, 0, "/alarms", "(rebuilt)").await;
     has_records(&cluster, 0, LOG, &["before"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn missing_files_and_bad_sectors_are_repaired_like_other_damage() {
+    let mut cluster = stopped_after_splits(3).await;
+    fs::remove_file(cluster.data_dir(0).join("groups/0/CURRENT")).unwrap();
+    fs::remove_file(cluster.data_dir(1).join("groups/1/state-1/CURRENT")).unwrap();
+    let errors = ReadErrors::new();
+    errors.run(&mut cluster, 2, "groups/2/state-1");
+    (0..2).for_each(|n| cluster.run(n));
+    for n in 0..3 {
+        has_records(&cluster, n, &log_of(n as u32, 3), &["before"]).await;
+        assert_eq!(cluster.metric(n, "quorate_damage_repaired_total").await, 1.0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_errors_stop_only_their_group_and_only_while_they_last() {
+    let mut cluster = stopped_after_splits(2).await;
+    let errors = ReadErrors::new();
+    (0..3).for_each(|n| errors.run(&mut cluster, n, "groups/1"));
+    for n in 0..3 {
+        page_has(&cluster, n, "/alarms", "storage keeps failing").await;
+    }
+    sdk(&cluster).append(&log_of(0, 2), ["meanwhile"]).await.unwrap();
+    drop(errors);
+    for n in 0..3 {
+        has_records(&cluster, n, &log_of(1, 2), &["before"]).await;
+    }
 }
