@@ -53,14 +53,17 @@ fn check_count(groups: u32) -> Result<(), ApiError> {
 }
 
 /// A child has the members of its parent, and a client that changes the members group by group would miss it.
+/// A replica that waits for its repair is left out, like one that has not heard of the change yet.
 fn check_members(context: &Context) -> Result<(), ApiError> {
     if context.replicas.placement().is_some() {
         return Ok(());
     }
-    let lists: Vec<_> = context.replicas.all_groups()?.iter().map(Group::members).collect();
+    let groups = context.replicas.local_groups();
+    let lists: Vec<_> = groups.iter().map(Group::members).collect();
     let conflict = |why: String| Err(ApiError::of(ErrorKind::Conflict, why));
     let votes = |group: usize| lists[group].nodes.iter().map(|(id, member)| (*id, member.voter));
-    if let Some(group) = (0..lists.len()).find(|g| lists[*g].changing || !votes(*g).eq(votes(0))) {
+    if let Some(at) = (0..lists.len()).find(|g| lists[*g].changing || !votes(*g).eq(votes(0))) {
+        let group = groups[at].id;
         return conflict(format!(
             "a change of members is not finished in group {group}. Wait for it, or run its command again; \
              `quorate member list` shows the members"
@@ -213,6 +216,8 @@ pub(super) async fn add_heir(
     deadline: Deadline,
 ) -> Result<(), ApiError> {
     let layout = context.replicas.layout();
+    // The first placement map states the members of every group, so none may be left out.
+    let all = context.replicas.all_groups()?;
     if layout.heir() > 0 {
         return check_members(context);
     } else if layout.next_to_split() != FIRST.0 {
@@ -224,12 +229,7 @@ pub(super) async fn add_heir(
     }
     check_count(layout.groups() + 1)?;
     levels::needs(context, FIRST, FormatLevel::SPLITS, "placement").await?;
-    if let Some(late) = context
-        .replicas
-        .all_groups()?
-        .iter()
-        .find(|group| group.state().level() < FormatLevel::SPLITS)
-    {
+    if let Some(late) = all.iter().find(|group| group.state().level() < FormatLevel::SPLITS) {
         let why =
             format!("group {} has not reached format level {} yet", late.id, FormatLevel::SPLITS);
         return Err(ApiError::of(ErrorKind::Unavailable, why));

@@ -130,7 +130,7 @@ async fn a_replica_that_differs_is_made_whole_by_one_command() {
 }
 
 /// Transfers a group to the node `n`, which has this id, and waits until it leads.
-async fn make_leader(cluster: &Cluster, group: u32, n: usize, id: u64) {
+pub(super) async fn make_leader(cluster: &Cluster, group: u32, n: usize, id: u64) {
     let leads = async || {
         let status = cluster.admin(n).status(StatusRequest {}).await;
         let groups = status.map_err(|why| why.to_string())?.into_inner().groups;

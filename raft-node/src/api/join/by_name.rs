@@ -244,8 +244,9 @@ impl Joining {
     async fn give_id(&self, newcomer: &Newcomer) -> Result<NodeId, ApiError> {
         let _one = self.rules.deciding.lock().await;
         let group = self.first_group();
-        let groups: Vec<Members> = match self.context.replicas.placement() {
-            None => self.context.replicas.all_groups()?.iter().map(Group::members).collect(),
+        let mut groups: Vec<Members> = match self.context.replicas.placement() {
+            // Only a replacement depends on the other groups, and it asks their leaders.
+            None => self.groups().map(|group| group.members()).collect(),
             Some(_) => {
                 // Few nodes have a vote in group 0, so one has arrived as soon as it runs.
                 let mut first = group.members();
@@ -256,7 +257,8 @@ impl Joining {
                 vec![first]
             }
         };
-        let witness = Seen { joining: self, group, members: &groups[0] };
+        let first = groups[0].clone();
+        let witness = Seen { joining: self, group, members: &first };
         let instead_of = match decide(newcomer, &groups, &witness, self.rules.replace_after)? {
             Decision::Same(node) if group.has_member(node) == Some(true) => return Ok(node),
             Decision::Same(_) => return Err(not_now("the node is being added; ask again")),
@@ -283,7 +285,7 @@ impl Joining {
                      `quorate member list` shows what the removal waits for"
                 )));
             }
-            self.go_on_without(old, &groups[0]).await?;
+            groups = self.go_on_without(old, &first).await?;
         }
         let node = ids::next(&self.context, &self.past_members, &groups[0]);
         // A node that was interrupted before its first start is still known by the one that it was.

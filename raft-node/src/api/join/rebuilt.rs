@@ -2,20 +2,21 @@
 //! discard its data, so every group must have a majority without it; and its certificate may name
 //! its old id. The check of the groups also applies to a node that is replaced after a silence.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_proto::{
-    admin::v1::{
-        GroupStatus, JoinByNameRequest, JoinByNameResponse, StatusRequest,
-        admin_service_client::AdminServiceClient, join_by_name_response::Answer,
-    },
+    admin::v1::{JoinByNameRequest, JoinByNameResponse, join_by_name_response::Answer},
+    raft::v1::GroupReport,
     v1::ErrorKind,
 };
 use quorate_state_machine::types::{GroupId, LogIndex};
 use tonic::Status;
 
 use super::{
-    CONNECT, Joining, PAUSE,
+    Joining, PAUSE,
     by_name::{newcomer, not_now},
 };
 use crate::{
@@ -23,7 +24,7 @@ use crate::{
     member::NodeId,
     membership::{
         caught_up,
-        change::{Change, Leading, Members},
+        change::{Change, Leading, Member, Members},
     },
     peer::transport::PeerAddress,
     repair::remaining,
@@ -87,98 +88,108 @@ impl Joining {
     }
 
     /// Checks for each other group what the change of group 0 checks itself: that it has a majority
-    /// without `old`. Its leader knows the replicas' progress, and this node knows which are alive
-    /// (`heard`).
-    pub(super) async fn go_on_without(&self, old: NodeId, heard: &Members) -> Result<(), ApiError> {
+    /// without `old`. The leaders are asked, so this node needs no replica of those groups.
+    ///
+    /// `first` are the members of group 0. Returns those of all groups, or with placement only `first`.
+    pub(super) async fn go_on_without(
+        &self,
+        old: NodeId,
+        first: &Members,
+    ) -> Result<Vec<Members>, ApiError> {
         if self.context.replicas.placement().is_some() {
-            return self.context.placement.can_lose(old).await.map_err(|why| {
+            self.context.placement.can_lose(old).await.map_err(|why| {
                 not_now(format!(
                     "{why}, so the data of node {old} may be needed, and it is not replaced yet. \
                      Start the nodes that are down, with the disks that they had"
                 ))
-            });
+            })?;
+            return Ok(vec![first.clone()]);
         }
-        for group in &self.context.replicas.all_groups()?[1..] {
-            let no_leader = || not_now(format!("group {} has no leader right now", group.id));
-            let leader = group.leader().filter(|leader| leader.id != old).ok_or_else(no_leader)?;
-            let channel = self.dialer.channel(&leader.client_address, CONNECT);
-            let channel = channel.map_err(|why| not_now(why.to_string()))?;
-            let mut leader_of_group = AdminServiceClient::new(channel);
-            let (began, mut committed) = (runtime::now(), None);
-            loop {
-                let status = leader_of_group.status(self.signed(StatusRequest {})).await;
-                let status = status.map_err(|why| not_now(why.message()))?.into_inner();
-                let status = status.groups.into_iter().find(|status| status.group == group.id.0);
-                let status = status.filter(|status| !status.progress.is_empty());
-                let status = status.ok_or_else(no_leader)?;
-                let members = as_its_leader_knows(group.members(), &status, group.node_id(), heard);
-                let change = Change { remove: [old].into(), ..Change::default() };
-                let committed = *committed.get_or_insert(LogIndex(status.commit_index));
-                let leading =
-                    Leading { me: leader.id, committed, max_silence: group.leader_lease() };
-                match members.check(&change, leading) {
-                    Ok(_) => break,
-                    Err(_) if began.elapsed() < caught_up::WITHIN => runtime::sleep(PAUSE).await,
-                    Err(why) => return Err(not_now(format!("group {}: {why}", group.id))),
-                }
+        let began = runtime::now();
+        let mut committed = BTreeMap::new();
+        loop {
+            match self.ask_leaders(old, first, &mut committed).await {
+                Err(_) if began.elapsed() < caught_up::WITHIN => runtime::sleep(PAUSE).await,
+                answer => return answer,
             }
         }
-        Ok(())
+    }
+
+    /// One round of [`Self::go_on_without`]. `committed` keeps each group's first reported commit index.
+    async fn ask_leaders(
+        &self,
+        old: NodeId,
+        first: &Members,
+        committed: &mut BTreeMap<u32, LogIndex>,
+    ) -> Result<Vec<Members>, ApiError> {
+        let count = self.context.replicas.group_count();
+        let survey = self.context.placement.survey(|survey| survey.has_all_groups(count)).await;
+        let mut groups = vec![first.clone()];
+        for id in 1..count {
+            let led = survey.groups.get(&id).filter(|(leader, _)| *leader != old);
+            let Some((leader, report)) = led else {
+                return Err(not_now(format!("group {id} has no leader right now")));
+            };
+            let members = reported_members(report, first);
+            let committed = *committed.entry(id).or_insert(LogIndex(report.commit_index));
+            let leading = Leading { me: *leader, committed, max_silence: Duration::ZERO };
+            let change = Change { remove: [old].into(), ..Change::default() };
+            members.check(&change, leading).map_err(|why| not_now(format!("group {id}: {why}")))?;
+            groups.push(members);
+        }
+        Ok(groups)
     }
 }
 
-/// The members of a group with what its leader's status says about their logs. This node (`own`)
-/// knows from group 0 which members are alive (`heard`).
-fn as_its_leader_knows(
-    mut members: Members,
-    status: &GroupStatus,
-    own: NodeId,
-    heard: &Members,
-) -> Members {
-    for (id, member) in &mut members.nodes {
-        let progress = status.progress.iter().find(|progress| progress.node_id == *id);
-        member.matched = progress.map(|progress| LogIndex(progress.matched_index));
-        member.heard = match *id == own {
-            true => Some(Duration::ZERO),
-            false => heard.nodes.get(id).and_then(|member| member.heard),
+/// The members of a group as its leader reports them, with their addresses from group 0.
+fn reported_members(report: &GroupReport, first: &Members) -> Members {
+    let mut members = Members::default();
+    for replica in &report.replicas {
+        let listed = first.nodes.get(&replica.node_id);
+        let member = Member {
+            address: listed.map(|listed| listed.address.clone()).unwrap_or_default(),
+            voter: replica.voter,
+            matched: (replica.matched_index > 0).then_some(LogIndex(replica.matched_index)),
+            heard: replica.answers.then_some(Duration::ZERO),
+            ..Member::default()
         };
+        members.nodes.insert(replica.node_id, member);
     }
     members
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::admin::v1::ReplicaProgress;
+    use quorate_proto::raft::v1::ReplicaReport;
 
     use super::*;
-    use crate::{member::NodeAddress, membership::change::Member};
 
-    /// Whether a group of nodes 1, 2 and 3 can go on without node 3. Node 1 leads group 0, node 2 this one.
-    fn goes_on(matched_by_1: Option<u64>) -> bool {
-        let members = |heard: Option<Duration>| {
-            let member = |id| {
-                let address = NodeAddress::default();
-                (id, Member { address, voter: true, heard, ..Member::default() })
-            };
-            Members { nodes: (1..=3).map(member).collect(), ..Members::default() }
-        };
-        let last = 1_000_000;
-        let progress = [(1, matched_by_1), (2, Some(last))];
-        let progress = progress.into_iter().filter_map(|(node_id, matched)| {
-            Some(ReplicaProgress { node_id, matched_index: matched? })
-        });
-        let status = GroupStatus { progress: progress.collect(), ..GroupStatus::default() };
-        let members =
-            as_its_leader_knows(members(None), &status, 1, &members(Some(Duration::ZERO)));
-        let leading =
-            Leading { me: 2, committed: LogIndex(last), max_silence: Duration::from_secs(1) };
+    const LAST: u64 = 1_000_000;
+
+    fn voter(node_id: NodeId) -> ReplicaReport {
+        ReplicaReport {
+            node_id,
+            voter: true,
+            matched_index: LAST,
+            answers: true,
+            ..ReplicaReport::default()
+        }
+    }
+
+    /// Whether the leader, node 2, and the `other` replica can go on without node 3.
+    fn goes_on(other: ReplicaReport) -> bool {
+        let report =
+            GroupReport { replicas: vec![other, voter(2), voter(3)], ..GroupReport::default() };
+        let members = reported_members(&report, &Members::default());
+        let leading = Leading { me: 2, committed: LogIndex(LAST), max_silence: Duration::ZERO };
         members.check(&Change { remove: [3].into(), ..Change::default() }, leading).is_ok()
     }
 
     #[test]
     fn no_group_loses_its_majority_to_a_rebuild() {
-        assert!(goes_on(Some(1_000_000)));
-        assert!(!goes_on(Some(5)), "the other replica lags");
-        assert!(!goes_on(None), "the other replica has nothing");
+        assert!(goes_on(voter(1)));
+        assert!(!goes_on(ReplicaReport { matched_index: 5, ..voter(1) }), "it lags");
+        assert!(!goes_on(ReplicaReport { matched_index: 0, ..voter(1) }), "it has nothing");
+        assert!(!goes_on(ReplicaReport { answers: false, ..voter(1) }), "it waits for a repair");
     }
 }

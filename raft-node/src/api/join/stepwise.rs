@@ -143,7 +143,7 @@ impl Joining {
 
     async fn next_steps(&self, target: &Target, replaces: &BTreeSet<NodeId>) -> Result<(), String> {
         let mut missing = Ok(());
-        for group in &self.context.replicas.all_groups().map_err(|why| why.to_string())? {
+        for group in &self.context.replicas.local_groups() {
             if let Err(why) = self.step_in(group, target, replaces).await {
                 missing = Err(format!("group {}: {why}", group.id));
             }

@@ -9,6 +9,7 @@ use super::{read_errors::ReadErrors, *};
 use crate::service::{
     access::{by, closed},
     append, placement,
+    rebuild::make_leader,
     splits::{log_of, split},
 };
 
@@ -230,4 +231,27 @@ async fn read_errors_stop_only_their_group_and_only_while_they_last() {
     for n in 0..3 {
         has_records(&cluster, n, &log_of(1, 2), &["before"]).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_of_group_0_that_lacks_a_group_splits_and_replaces_nodes() {
+    let mut cluster = Cluster::start(5, NO_SCRUB).await;
+    split(&cluster, 5, 1).await;
+    let log = log_of(1, 2);
+    sdk(&cluster).create_log(&log, false).await.unwrap();
+    sdk(&cluster).append(&log, ["before"]).await.unwrap();
+    has_records(&cluster, 0, &log, &["before"]).await;
+    cluster.stop(0).await;
+    let errors = ReadErrors::new();
+    errors.run(&mut cluster, 0, "groups/1");
+    page_has(&cluster, 0, "/readyz", "group 1: its replica is damaged").await;
+    make_leader(&cluster, 0, 0, 1).await;
+    split(&cluster, 1, 2).await;
+
+    cluster.stop(4).await;
+    let output = cluster.rebuild(4, &[]);
+    assert!(output.status.success(), "{output:?}");
+    assert!(cluster.log(0).contains("a new node takes the place of node 5"));
+    cluster.run(4);
+    has_records(&cluster, 4, &log, &["before"]).await;
 }
