@@ -106,6 +106,8 @@ pub(super) struct Sources<'a> {
     /// The damaged state without a check of its blocks, if batches may be rescued from it.
     pub unverified: Option<ReadView>,
     pub recovered: Vec<Recovered>,
+    /// An earlier state of this replica, for the batches that no peer supplies.
+    pub earlier: Option<ReadView>,
 }
 
 impl<'a> Sources<'a> {
@@ -120,6 +122,7 @@ impl<'a> Sources<'a> {
             unreadable: None,
             unverified: None,
             recovered: Vec::new(),
+            earlier: None,
         }
     }
 
@@ -191,6 +194,13 @@ impl<'a> Sources<'a> {
                     tracing::info!(node, %error, "a replica can't supply {range}");
                 }
             }
+        }
+        if let Some(earlier) = &self.earlier
+            && runtime::in_place(|| earlier.last_cut(range.log))? == cut
+            && let Some(row) = runtime::in_place(|| earlier.row_at(range.log, first))?
+        {
+            self.used.insert("this node's Raft log or snapshot".to_owned());
+            return Ok(vec![row]);
         }
         let lacking = self.unreadable_from(range).unwrap_or(LogRange::at(range.log, first));
         let batch = self.repair.archived(target, &lacking).await?;

@@ -11,7 +11,8 @@ use std::{
 };
 
 use quorate_state_machine::{
-    store::ReadView,
+    read::LogRange,
+    store::{ReadView, Store},
     types::{GroupId, LogIndex},
 };
 
@@ -24,9 +25,11 @@ use super::{
 use crate::{
     backoff::Backoff,
     disk::full::is_disk_full,
+    member::NodeId,
     raft::{
         generations, inspection,
         log_storage::RaftLog,
+        replay,
         state_machine::{GroupState, snapshot_index_in},
     },
     replicas::FIRST,
@@ -46,6 +49,16 @@ const NEEDS_MAJORITY: &str = "Its repair needs a majority of the group, so start
 
 const NEEDS_STORAGE: &str = "This node's storage keeps failing, so check the disk. If the repair \
     still fails, stop this node and run `quorate-node rebuild`";
+
+/// The files that can't be opened may have the only copy of the batch, so only an operator may drop them.
+fn lost_batch_advice(me: NodeId) -> String {
+    format!(
+        "Start the nodes that are down, and set `archive.url` if there is an archive. If no other \
+         copy is left, stop this node, and save its data directory, which may still have the \
+         records. Then give up only that batch, as the group's other nodes advise, adding \
+         `--lost-node {me}` to `quorate log give-up`, and start this node again"
+    )
+}
 
 /// A replica that needs a new state before it can start.
 pub struct Unopened {
@@ -123,8 +136,11 @@ impl Repair {
             } else if local_failures == LOCAL_FAILURES && replica.exit_rebuilds {
                 return Err(Unrepairable::Storage(error));
             }
-            let advice =
-                if local_failures >= LOCAL_FAILURES { NEEDS_STORAGE } else { NEEDS_MAJORITY };
+            let advice = match error {
+                RepairError::NoCopy(_) => lost_batch_advice(self.client.me().node_id),
+                _ if local_failures >= LOCAL_FAILURES => NEEDS_STORAGE.to_owned(),
+                _ => NEEDS_MAJORITY.to_owned(),
+            };
             tracing::error!(%error, "can't repair {subject} yet. {OUT_OF_SERVICE}. {advice}");
             self.findings
                 .blocked(&subject, format!("{}. {OUT_OF_SERVICE}. {advice}", error.summary()));
@@ -199,8 +215,43 @@ async fn make(
             sources.used = ["the Raft log".to_owned()].into();
             new
         }
+        Err(RepairError::NoCopy(lost)) => {
+            match earlier_state_with(&lost, sources.repair, dir, log).await {
+                Ok(earlier) => sources.earlier = Some(earlier),
+                Err(error) => {
+                    tracing::info!(%error, "this node's snapshot and Raft log can't supply {lost}");
+                    return Err(RepairError::NoCopy(lost));
+                }
+            }
+            NewState::copy(sources, dir, needs).await?
+        }
         copied => copied?,
     };
     new.check_division(sources.own.as_ref().and_then(|own| own.share()))?;
     Ok(new)
+}
+
+/// The state that results from the replica's snapshot and committed entries, if it has the first `lost` record.
+async fn earlier_state_with(
+    lost: &LogRange,
+    repair: &Repair,
+    dir: &Path,
+    log: &impl RaftLog,
+) -> Result<ReadView, RepairError> {
+    let logged = log.state();
+    let scratch = Arc::new(generations::scratch(dir));
+    if logged.purged.is_some() {
+        let newest = runtime::in_place(|| generations::newest_snapshot(dir))?;
+        let (_, snapshot) = newest.ok_or(RepairError::NoState)?;
+        runtime::in_place(|| generations::duplicate(snapshot.path(), scratch.path()))?;
+    }
+    let options = repair.store.clone().without_compactions();
+    let store = runtime::in_place(|| Store::open(scratch.path(), &options))?.guarded(scratch);
+    let end = logged.committed.map_or(0, |(_, index)| index + 1);
+    if let Err(error) = replay::apply(&store, log, end, &mut |_| {}).await {
+        tracing::info!(%error, "the Raft log can be applied only in part");
+    }
+    let view = store.view()?;
+    let row = runtime::in_place(|| view.row_at(lost.log, lost.offsets.start))?;
+    row.map(|_| view).ok_or_else(|| RepairError::NoCopy(lost.clone()))
 }

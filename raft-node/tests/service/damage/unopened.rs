@@ -255,3 +255,48 @@ async fn a_leader_of_group_0_that_lacks_a_group_splits_and_replaces_nodes() {
     cluster.run(4);
     has_records(&cluster, 4, &log, &["before"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn its_snapshot_and_raft_log_supply_the_batches_that_the_others_have_lost() {
+    let mut scene = Scene::without_raft_logs(BLOB).await;
+    scene.append(3).await;
+    scene.serves(0).await;
+    let applied = scene.cluster.applied(0).await;
+    scene.cluster.stop(0).await;
+    scene.settle(1..3).await;
+    for n in 1..3 {
+        scene.cluster.wait_for(n, "purges its log", |now| now.purged_index > applied).await;
+    }
+    for n in 1..3 {
+        scene.cluster.kill(n);
+        scene.damage(n, 7);
+        scene.damage(n, RECORDS);
+    }
+    damage(&scene.cluster, 0, 0);
+    (0..3).for_each(|n| scene.cluster.run(n));
+    scene.serves(0).await;
+    scene.assert_whole(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_advice_about_a_batch_without_any_copy_ends_the_wait() {
+    let mut scene = Scene::without_raft_logs(BLOB).await;
+    let lose = |scene: &Scene, n: usize| {
+        scene.damage(n, 7);
+        if n == 0 {
+            damage(&scene.cluster, 0, 0);
+        }
+    };
+    scene.damage_all(NO_SCRUB, lose).await;
+    page_has(&scene.cluster, 0, "/alarms", "--lost-node 1").await;
+    assert_eq!(scene.advised_loss(1).await, 7..8);
+    assert!(scene.give_up(7..8, &[]).await.is_err(), "the kept files may have the batch");
+
+    scene.cluster.stop(0).await;
+    until(TIMEOUT, || scene.give_up(7..8, &[1])).await.expect("placeholders");
+    scene.cluster.run(0);
+    let mut values: Vec<String> = (0..RECORDS).map(|offset| scene.value(offset)).collect();
+    values[7].clear();
+    let values: Vec<&str> = values.iter().map(String::as_str).collect();
+    has_records(&scene.cluster, 0, LOG, &values).await;
+}
