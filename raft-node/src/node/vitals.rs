@@ -167,7 +167,8 @@ impl Health for NodeVitals {
         }
         let reasons = self.context.replicas.expected().into_iter().filter_map(|id| {
             let checked = self.replica(id).and_then(|replica| {
-                let (vitals, contact) = (replica.group().vitals(), replica.contact.age());
+                let vitals = replica.group().vitals();
+                let contact = replica.contact.age();
                 readiness::check(&vitals, self.context.node_id, contact, self.max_contact_age)
             });
             let why = checked.err().filter(|_| !self.is_ready_without(id))?;

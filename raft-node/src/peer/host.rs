@@ -80,19 +80,17 @@ impl HostTable {
     /// A table without running groups.
     #[must_use]
     pub fn new(initial_groups: u32, peer_address: String, client_address: String) -> Self {
-        let (fresh, nodes, groups) = Default::default();
-        let (builds, removed, addresses) = (Arc::default(), OnceLock::new(), RwLock::default());
         Self {
             clock: OnceLock::new(),
             client_address,
             peer_address,
-            fresh,
-            nodes,
-            builds,
-            removed,
-            addresses,
+            fresh: RwLock::default(),
+            nodes: RwLock::default(),
+            builds: Arc::default(),
+            removed: OnceLock::new(),
+            addresses: RwLock::default(),
             initial_groups,
-            groups,
+            groups: RwLock::default(),
             placement: OnceLock::new(),
             leadership: OnceLock::new(),
             views: OnceLock::new(),
