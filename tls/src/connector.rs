@@ -112,7 +112,7 @@ where
 impl<C> Coalescing<C> {
     /// Its connections are also [`Line`]s, which note slow transfers in `progress`.
     pub fn watching(self, keepalive: Keepalive, progress: Progress) -> Coalescing<Watching<C>> {
-        Coalescing(Watching { connector: self.0, keepalive, progress })
+        Coalescing(Watching::new(self.0, keepalive, progress))
     }
 }
 
@@ -122,6 +122,13 @@ pub struct Watching<C> {
     connector: C,
     keepalive: Keepalive,
     progress: Progress,
+}
+
+impl<C> Watching<C> {
+    /// The connections note slow transfers in `progress`.
+    pub fn new(connector: C, keepalive: Keepalive, progress: Progress) -> Self {
+        Self { connector, keepalive, progress }
+    }
 }
 
 impl<C, Io> Service<Uri> for Watching<C>

@@ -35,6 +35,9 @@ use self::{
 /// Progress delays no timeout by more than this. It is also the HTTP/2 library's limit for a ping.
 pub const LONGEST_TRANSFER: Duration = Duration::from_secs(60 * 60);
 
+/// Maximum bytes that are read while a write waits. The reports of ten minutes fit.
+const READ_AHEAD_BYTES: usize = 16 * 1024;
+
 /// When a slow transfer last advanced, in either direction. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Progress(Arc<Mutex<Option<Instant>>>);
@@ -70,6 +73,10 @@ pub struct Line<C> {
     meter: Meter,
     /// The bytes of a report that are still to be written.
     report: &'static [u8],
+    /// Bytes that were read while a write waited, and that the library has not taken yet.
+    ahead: Vec<u8>,
+    /// Something was received, so the handshake of the connection below is over.
+    is_open: bool,
     awaits_pong: bool,
     /// The last write found the connection's buffer full, so a ping could not be sent either.
     blocked: bool,
@@ -98,6 +105,8 @@ impl<C> Line<C> {
             outgoing: Frames::default(),
             meter: Meter::default(),
             report: &[],
+            ahead: Vec::new(),
+            is_open: false,
             awaits_pong: false,
             blocked: false,
             alarm: None,
@@ -132,6 +141,7 @@ impl<C> Line<C> {
     }
 
     fn received(&mut self, bytes: &[u8]) {
+        self.is_open = true;
         self.alarm = None;
         let seen = self.incoming.advance(bytes);
         self.awaits_pong &= !seen.pong;
@@ -153,20 +163,38 @@ impl<C> Line<C> {
             self.alarm = Some(Box::pin(sleep(timeout)));
         }
     }
+}
+
+impl<C: AsyncRead + AsyncWrite + Unpin> Line<C> {
+    /// The HTTP/2 library stops reading while it can't write, which is when reports matter most.
+    fn read_ahead(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let mut space = [0; 4096];
+        while self.is_open && self.ahead.len() < READ_AHEAD_BYTES {
+            let mut buffer = ReadBuf::new(&mut space);
+            let read = Pin::new(&mut self.connection).poll_read(cx, &mut buffer)?;
+            if read.is_pending() || buffer.filled().is_empty() {
+                break;
+            }
+            self.received(buffer.filled());
+            self.ahead.extend_from_slice(buffer.filled());
+            // The library may be waiting for these bytes.
+            cx.waker().wake_by_ref();
+        }
+        Ok(())
+    }
 
     /// Passes on the result of a write or a flush. One that had to wait is a sign of life.
     fn watch<T>(&mut self, cx: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if poll.is_pending() {
             self.blocked = true;
+            self.read_ahead(cx)?;
             self.check_alive(cx)?;
         } else if std::mem::take(&mut self.blocked) {
             self.alarm = None;
         }
         poll
     }
-}
 
-impl<C: AsyncWrite + Unpin> Line<C> {
     /// Writes the report that is due, unless that would interrupt a frame.
     fn poll_report(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.report.is_empty() && self.outgoing.allows_report() {
@@ -187,6 +215,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Line<C> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.ahead.is_empty() {
+            let count = self.ahead.len().min(buffer.remaining());
+            buffer.put_slice(&self.ahead[..count]);
+            self.ahead = self.ahead.split_off(count);
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         if Pin::new(&mut self.connection).poll_read(cx, buffer)?.is_ready() {
             self.received(&buffer.filled()[before..]);
@@ -204,7 +238,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Line<C> {
     }
 }
 
-impl<C: AsyncWrite + Unpin> AsyncWrite for Line<C> {
+impl<C: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Line<C> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

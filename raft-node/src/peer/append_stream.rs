@@ -2,7 +2,8 @@
 //! results.
 //!
 //! openraft enforces no deadline here, so this does: a request without a reply within the deadline
-//! ends the stream with `Unreachable`, and openraft backs off and starts another.
+//! ends the stream with `Unreachable`, and openraft backs off and starts another. On a slow line, the
+//! deadline counts from the last progress.
 
 use std::{
     collections::VecDeque,
@@ -194,7 +195,12 @@ impl AppendStream {
                 self.alarm = None;
                 return Ok(());
             };
-            let left = self.deadline.saturating_sub(runtime::now() - oldest);
+            let mut left = self.deadline.saturating_sub(runtime::now() - oldest);
+            if left.is_zero()
+                && let Some(age) = self.client.transport().append_progress_age(self.to.node_id)
+            {
+                left = self.deadline.saturating_sub(age);
+            }
             if left.is_zero() {
                 PeerStats::count(&self.client.stats().timeouts);
                 return Err(TransportError::Timeout(self.deadline));

@@ -1,9 +1,14 @@
 //! The settings of connections between nodes, at both ends.
+//!
+//! A ping may wait behind a large entry, so [`quorate_tls::line`] decides when a connection is dead.
 
 use quorate_proto::raft::v1::{
     peer_service_client::PeerServiceClient, peer_service_server::PeerServiceServer,
 };
-use quorate_tls::connector::Connector;
+use quorate_tls::{
+    connector::{Connector, Watching},
+    line::{LONGEST_TRANSFER, Progress},
+};
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::{
@@ -23,7 +28,9 @@ const FRAME_BYTES: u32 = 1024 * 1024;
 #[derive(Clone)]
 pub(super) struct Target {
     endpoint: Endpoint,
-    connector: Connector,
+    connector: Watching<Connector>,
+    /// Of all connections of this target and its clones.
+    pub progress: Progress,
 }
 
 impl Target {
@@ -48,10 +55,13 @@ pub(super) fn target(to: &PeerAddress, options: &PeerOptions) -> Result<Target, 
         .tcp_nodelay(true)
         .initial_stream_window_size(FLOW_WINDOW_BYTES)
         .initial_connection_window_size(FLOW_WINDOW_BYTES)
-        .http2_keep_alive_interval(options.keepalive_interval)
-        .keep_alive_timeout(options.keepalive_timeout)
+        .http2_keep_alive_interval(options.keepalive.interval)
+        .keep_alive_timeout(LONGEST_TRANSFER)
         .keep_alive_while_idle(true);
-    Ok(Target { endpoint, connector: options.dialer.connector(Some(to.node_id)) })
+    let progress = Progress::default();
+    let connector = options.dialer.connector(Some(to.node_id));
+    let connector = Watching::new(connector, options.keepalive, progress.clone());
+    Ok(Target { endpoint, connector, progress })
 }
 
 /// A client on an established connection.
@@ -74,6 +84,6 @@ pub(super) fn server(options: &PeerOptions) -> Server {
         .initial_stream_window_size(FLOW_WINDOW_BYTES)
         .initial_connection_window_size(FLOW_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)
-        .http2_keepalive_interval(Some(options.keepalive_interval))
-        .http2_keepalive_timeout(Some(options.keepalive_timeout))
+        .http2_keepalive_interval(Some(options.keepalive.interval))
+        .http2_keepalive_timeout(Some(LONGEST_TRANSFER))
 }

@@ -112,10 +112,12 @@ impl GrpcTransport {
         {
             return Ok(links.clone());
         }
+        // A snapshot's progress must not count for the entries.
+        let for_entries = target(to, &self.options)?;
         let target = target(to, &self.options)?;
         let links = Arc::new(Links {
             address: to.address.clone(),
-            append: Arc::new(Lane::new(target.clone(), self.options.clone(), self.stats.clone())),
+            append: Arc::new(Lane::new(for_entries, self.options.clone(), self.stats.clone())),
             control: Arc::new(Lane::new(target.clone(), self.options.clone(), self.stats.clone())),
             target,
             windows: Mutex::default(),
@@ -192,6 +194,10 @@ impl PeerTransport for GrpcTransport {
             .clone();
         let (lane, stats) = (links.append.clone(), self.stats.clone());
         AppendPipe::new(lane, stats, frames, window, self.group_window_bytes).boxed()
+    }
+
+    fn append_progress_age(&self, to: NodeId) -> Option<Duration> {
+        self.links.lock().get(&to)?.append.progress_age()
     }
 
     async fn snapshot(

@@ -148,6 +148,11 @@ impl<K: LaneKind> Lane<K> {
         }
     }
 
+    /// The time since a slow transfer last advanced.
+    pub(super) fn progress_age(&self) -> Option<Duration> {
+        self.shared.target.progress.age()
+    }
+
     /// Frames without a reply.
     pub(super) fn in_flight(&self) -> usize {
         match &self.shared.link().state {

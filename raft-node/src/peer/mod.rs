@@ -9,7 +9,7 @@
 //!                         └─ snapshot_receive ─┘
 //! ```
 //! `transport` is a trait, so that simulations can connect the two sides without a network. Only
-//! `grpc` (with `lane`, `append_pipe` and `channel`) and `service`, which connect them over HTTP/2,
+//! `grpc` (with `lane`, `append_pipe` and `channel`) and `service` (with `accepted`), which connect them over HTTP/2,
 //! depend on tonic.
 //!
 //! Invariants:
@@ -27,6 +27,7 @@
 //! `lane`, `append_pipe`, `snapshot_source`, `snapshot_send`, `snapshot_receive`,
 //! `snapshot_verify`, `rows`, `hang_up`.
 
+mod accepted;
 mod append_lane;
 mod append_pipe;
 mod append_stream;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_tls::line::Keepalive;
+
 use crate::connections::{dial::Dialer, secure::PortSecurity};
 
 /// Largest message that either side accepts. An AppendEntries holds about 2 MiB of entries, or one
@@ -28,17 +30,15 @@ pub struct PeerOptions {
     /// that is slow on the peer delays no other, and a peer that does not answer takes a bounded
     /// amount of memory.
     pub append_window_bytes: usize,
-    /// An AppendEntries without an answer for this long fails. Long, because it includes the
-    /// follower's fsync; the keep-alive notices a dead connection earlier.
+    /// An AppendEntries fails after this long without an answer, and without progress on a slow
+    /// line. It includes the follower's fsync.
     pub append_deadline: Duration,
     /// Maximum connections from other nodes.
     pub connections: usize,
     /// Timeout for connecting and opening a stream, which takes three round trips with TLS.
     pub connect_timeout: Duration,
-    /// HTTP/2 ping interval on every connection, idle ones included.
-    pub keepalive_interval: Duration,
-    /// A ping without an answer for this long breaks the connection.
-    pub keepalive_timeout: Duration,
+    /// When a connection counts as dead. Idle ones are checked too.
+    pub keepalive: Keepalive,
     /// First and longest pause between attempts to reconnect a lane. It doubles with each failure.
     pub reconnect_backoff: (Duration, Duration),
     /// Maximum requests on the control lane in flight to a peer.
@@ -66,8 +66,10 @@ impl Default for PeerOptions {
             append_deadline: Duration::from_secs(3),
             connections: 1024,
             connect_timeout: Duration::from_secs(2),
-            keepalive_interval: Duration::from_secs(1),
-            keepalive_timeout: Duration::from_secs(2),
+            keepalive: Keepalive {
+                interval: Duration::from_secs(1),
+                timeout: Duration::from_secs(2),
+            },
             reconnect_backoff: (Duration::from_millis(20), Duration::from_millis(500)),
             control_in_flight: 1024,
             snapshot_chunk_bytes: 512 * 1024,

@@ -68,6 +68,10 @@ impl PeerTransport for Routed {
         self.inner.append(&self.routes.of(to), group, frames)
     }
 
+    fn append_progress_age(&self, to: NodeId) -> Option<Duration> {
+        self.inner.append_progress_age(to)
+    }
+
     async fn snapshot(
         &self,
         to: &PeerAddress,

@@ -2,15 +2,16 @@
 
 use std::{future::Future, sync::Arc};
 
-use futures::{Stream, StreamExt, stream::BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt, stream::BoxStream};
 use quorate_proto::raft::v1::{self as pb, peer_service_server::PeerService};
-use quorate_tls::identity::Identity;
+use quorate_tls::{identity::Identity, line::Line};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming, service::interceptor::InterceptedService};
 
 use super::{
-    channel, endpoint::PeerEndpoint, hang_up::StreamWatch, host::HostTable, options::PeerOptions,
+    accepted::Accepted, channel, endpoint::PeerEndpoint, hang_up::StreamWatch, host::HostTable,
+    options::PeerOptions,
 };
 use crate::connections::{Acceptor, Protocol, secure::Peer};
 
@@ -38,16 +39,20 @@ pub async fn serve(
         shutdown.await;
         closing.cancel();
     };
-    let incoming = Acceptor::new(
+    let acceptor = Acceptor::new(
         listener,
         "peer",
         Protocol::Http2,
         options.security.clone(),
         options.connections,
     );
+    let keepalive = options.keepalive;
+    let incoming = acceptor
+        .into_stream()
+        .map_ok(move |connection| Accepted(Line::of_server(connection, keepalive)));
     channel::server(options)
         .add_service(InterceptedService::new(service, refuse_clients))
-        .serve_with_incoming_shutdown(incoming.into_stream(), shutdown)
+        .serve_with_incoming_shutdown(incoming, shutdown)
         .await
 }
 

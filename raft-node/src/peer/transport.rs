@@ -67,6 +67,12 @@ pub trait PeerTransport: Send + Sync + 'static {
         frames: BoxStream<'static, pb::AppendFrame>,
     ) -> BoxStream<'static, Result<pb::AppendReplyFrame, TransportError>>;
 
+    /// The time since the peer last reported that append frames are arriving slowly. `None` if it
+    /// never has, as with a transport that delivers whole frames.
+    fn append_progress_age(&self, _to: NodeId) -> Option<Duration> {
+        None
+    }
+
     /// Opens a snapshot transfer. The stream of replies ends after the first error.
     async fn snapshot(
         &self,

@@ -49,6 +49,8 @@ struct Connection {
 }
 
 impl Policy for Connection {
+    const CHUNK_BYTES: usize = 4096;
+
     fn transit(&self, length: usize) -> Transit {
         let network = self.network.lock();
         Transit { latency: network.latency, transmission: network.per_byte * length as u32 }
@@ -153,14 +155,15 @@ async fn a_fault_that_all_nodes_share_raises_an_alarm_and_moves_no_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_entry_on_a_slow_line_moves_no_leader() {
+async fn a_large_entry_on_a_slow_line_commits_and_moves_no_leader() {
     let (cluster, network) = on_a_network().await;
     let leader = with_a_log(&cluster).await;
     let before = term(&cluster, leader).await;
     network.lock().per_byte = Duration::from_micros(50);
-    let slow = append_large(&cluster, leader, 500_000);
+    let slow = append_large(&cluster, leader, 440_000);
     runtime::sleep(VERDICT_WITHIN).await;
     assert!(!slow.is_finished());
+    assert!(slow.await.unwrap());
     assert_eq!(term(&cluster, leader).await, before);
 }
 

@@ -100,3 +100,26 @@ async fn a_buffer_that_stays_full_ends_the_line() {
     let written = timeout(8 * SECOND, ends.line.write_all(&frames)).await.unwrap();
     assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut);
 }
+
+#[tokio::test(start_paused = true)]
+async fn reports_count_while_a_write_waits_and_nothing_reads() {
+    let mut ends = Ends::new().await;
+    ends.receive(&frame(4, 0, 0), SECOND).await.unwrap();
+    let frames = frame(0, 0, 200).repeat(BUFFER_BYTES);
+    let reports = async {
+        for _ in 0..20 {
+            ends.other.write_all(&REPORT).await.unwrap();
+            sleep(SECOND).await;
+        }
+    };
+    tokio::select! {
+        written = ends.line.write_all(&frames) => panic!("the write has ended: {written:?}"),
+        () = reports => {}
+    }
+    assert!(ends.line.progress.age().unwrap() < 2 * SECOND);
+    for _ in 0..20 {
+        let mut read = [0; REPORT.len()];
+        ends.line.read_exact(&mut read).await.unwrap();
+        assert_eq!(read, REPORT);
+    }
+}
