@@ -1,6 +1,6 @@
 //! The alarms of a cluster, from what its nodes report.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, iter::once};
 
 use crate::admin::v1::{Alarm, StatusResponse};
 
@@ -26,6 +26,27 @@ pub fn unreached<'a>(
     running.map(|status| status.node_id).filter(is_silent).collect()
 }
 
+/// The alarm that `node` runs, but that some of the others can't call it.
+fn broken_links<'a>(
+    node: &StatusResponse,
+    statuses: impl Iterator<Item = &'a StatusResponse>,
+) -> Option<Alarm> {
+    let node_id = node.node_id;
+    let callers: Vec<&StatusResponse> =
+        statuses.filter(|by| unreached(by, once(node)).contains(&node_id)).collect();
+    let raised = callers.iter().flat_map(|caller| &caller.alarms);
+    let first = raised
+        .filter(|alarm| alarm.name == NODE_DOWN && alarm.node_id == node_id)
+        .min_by_key(|alarm| alarm.since_ms)?;
+    let ids: Vec<String> = callers.iter().map(|caller| caller.node_id.to_string()).collect();
+    let noun = if ids.len() == 1 { "Node" } else { "Nodes" };
+    Some(Alarm {
+        text: format!("{noun} {} can't reach node {node_id}, which is up.", ids.join(", ")),
+        action: "Check the network and the firewalls between their peer ports.".to_owned(),
+        ..first.clone()
+    })
+}
+
 /// Whether a node has concluded this alarm from the silence of other nodes.
 fn is_inferred(alarm: &Alarm, by: &StatusResponse) -> bool {
     let is_elsewhere = |group| by.groups.iter().all(|own| own.group != group);
@@ -33,8 +54,8 @@ fn is_inferred(alarm: &Alarm, by: &StatusResponse) -> bool {
 }
 
 /// The alarms of all nodes that answered, without duplicates: critical ones first, then the oldest. An alarm that a
-/// node doesn't answer is dropped if that node is among those that did. So are the conclusions of a node that
-/// is cut off from at least half of them.
+/// node doesn't answer names the broken links instead, if that node is among those that did. The conclusions of a
+/// node that is cut off from at least half of them are dropped.
 #[must_use]
 pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) -> Vec<Alarm> {
     let up = |id: u64| statuses.clone().any(|status| status.node_id == id);
@@ -53,6 +74,7 @@ pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) ->
         known.since_ms = known.since_ms.min(alarm.since_ms);
     }
     let mut alarms: Vec<Alarm> = alarms.into_values().collect();
+    alarms.extend(statuses.clone().filter_map(|node| broken_links(node, statuses.clone())));
     alarms.sort_by_key(|alarm| (!alarm.critical, alarm.since_ms));
     alarms
 }

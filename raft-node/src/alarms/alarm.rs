@@ -76,7 +76,7 @@ alarms! {
         "With placement: no node of a zone answers."
         "Check the zone's power and network. Only if its disks are lost permanently, add new nodes and then remove the old ones, which can never return.";
     NodeDown: "node_down" false 3
-        "A member does not answer."
+        "A member does not answer. If it is up, `quorate status` and the status page name the nodes that can't reach it."
         "Start it again. If its disk is lost, rebuild it (`quorate-node rebuild` on its machine).";
     VotersMissing: "voters_missing" false 60
         "With placement: a group has fewer voters up than it should have."

@@ -20,7 +20,7 @@ use quorate_raft_node::runtime;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{
-    append,
+    alarms, append,
     cluster::{Cluster, TIMEOUT},
     create, refused,
 };
@@ -117,6 +117,12 @@ async fn a_node_is_needed_while_the_others_cannot_reach_each_other() {
         if refusal.message().contains(&link) { Ok(()) } else { Err(refusal) }
     };
     until(TIMEOUT, names_the_link).await.expect("the reason");
+    let text = format!("Node {} can't reach node {}, which is up.", id(caller), id(called));
+    let page = alarms::until(&cluster, leader, "names the link", |page| {
+        page["verdict"]["text"].as_str().is_some_and(|verdict| verdict.starts_with(&text))
+    })
+    .await;
+    assert_eq!(page["verdict"]["level"], "warning", "{page}");
     let drain = async || cluster.admin(caller).drain(DrainRequest::default()).await;
     until(TIMEOUT, drain).await.expect("the others don't need that link");
 }

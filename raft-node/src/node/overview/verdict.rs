@@ -106,13 +106,28 @@ fn degraded(cause: &str, spare: Option<usize>) -> Verdict {
     because("warning", cause, &format!(". Appends work, {effect}."))
 }
 
-/// The verdict for all groups is that of the worst one.
+/// The verdict on the groups. It also names a broken link, which their states may not show.
 pub(super) fn summarize(
     now_ms: u64,
     groups: &[Group],
     missing: &[Missing],
     alarms: &[ShownAlarm],
 ) -> Verdict {
+    let mut verdict = of_groups(now_ms, groups, missing, alarms);
+    let is_link = |alarm: &&ShownAlarm| {
+        alarm.name == AlarmKind::NodeDown.name()
+            && missing.iter().all(|(node, _)| alarm.node != Some(*node))
+    };
+    if let Some(link) = alarms.iter().find(is_link)
+        && !verdict.text.contains(&link.text)
+    {
+        verdict.text = format!("{} {}", link.text, verdict.text);
+    }
+    verdict
+}
+
+/// The verdict for all groups is that of the worst one.
+fn of_groups(now_ms: u64, groups: &[Group], missing: &[Missing], alarms: &[ShownAlarm]) -> Verdict {
     let say = |level, text| Verdict { level, text };
     let Some(worst) = groups.iter().min_by_key(|group| (group.spare(), group.has_leader)) else {
         let text = "This node is in no cluster yet. It is waiting for all initial nodes to be up.";
@@ -164,6 +179,10 @@ pub(super) fn summarize(
     // The majority needs a full follower, which stores entries only until its reserve is used up.
     if groups.iter().any(|group| group.spare() < Some(group.full)) && !missing.is_empty() {
         return degraded(&and_down(full_disks(alarms)), None);
+    }
+    if let Some(stall) = alarms.iter().find(|alarm| alarm.name == AlarmKind::CommitsStalled.name())
+    {
+        return say("critical", stall.text.clone());
     }
     let late = groups.iter().filter(|group| group.behind > 0);
     let late = late
@@ -373,5 +392,18 @@ mod tests {
             text(first(2), group(3, 3), 3)
                 .starts_with("3 nodes are down and group 0 has no leader")
         );
+    }
+
+    #[test]
+    fn broken_links_and_stalled_commits_are_named() {
+        let link = [ShownAlarm { name: "node_down".into(), ..alarm("No link.") }];
+        assert_eq!(summarize(0, &[group(3, 3)], &[], &link).text, "No link. Appends work.");
+        let late = Group { behind: 1, first_behind: Some(1), ..group(3, 3) };
+        let text = summarize(0, &[late], &[], &link).text;
+        assert!(text.starts_with("No link. Node 1 has not caught up."), "{text}");
+
+        let stall = [ShownAlarm { name: "commits_stalled".into(), ..alarm("No commits.") }];
+        let expected = Verdict { level: "critical", text: "No commits.".to_owned() };
+        assert_eq!(summarize(0, &[late], &[], &stall), expected);
     }
 }
