@@ -1,7 +1,7 @@
 //! When a node is safe to stop (guarantee G15), for `quorate node drain` and `quorate upgrade check`.
 //!
 //! In each of its groups, the other voters have to be a majority. All of them have to be in service,
-//! and reach each other.
+//! and each has to reach a majority without the node, because any of them may have to lead.
 
 use std::fmt;
 
@@ -20,6 +20,8 @@ pub struct Voter {
     pub is_full: bool,
     /// It has not caught up.
     pub is_behind: bool,
+    /// It is unfit to lead. One that loses large packets looks healthy until the group needs it.
+    pub is_unfit: bool,
     /// The nodes that don't answer its calls.
     pub unreached: Vec<u64>,
 }
@@ -37,7 +39,9 @@ pub enum Problem {
     Full,
     /// See [`Voter::is_behind`].
     Behind,
-    /// It can't call this other voter.
+    /// See [`Voter::is_unfit`].
+    Unfit,
+    /// It can't call this other voter, and reaches no majority.
     Unreached(u64),
 }
 
@@ -49,26 +53,36 @@ impl fmt::Display for Problem {
             Self::Drained => write!(f, "is drained"),
             Self::Full => write!(f, "has a full disk"),
             Self::Behind => write!(f, "has not caught up"),
+            Self::Unfit => write!(f, "is unfit to lead"),
             Self::Unreached(node) => write!(f, "can't reach node {node}"),
         }
     }
 }
 
 impl Voter {
-    /// Why this voter can't serve together with the `remaining` ones, while another is stopped.
+    /// Why this voter can't serve, whatever its links are.
     #[must_use]
-    pub fn problem(&self, remaining: &[u64]) -> Option<Problem> {
+    pub fn own_problem(&self) -> Option<Problem> {
         // A cause is listed before its symptoms.
         let own = [
             (self.is_stalled, Problem::Stalled),
             (self.is_down, Problem::Down),
             (self.is_drained, Problem::Drained),
             (self.is_full, Problem::Full),
+            (self.is_unfit, Problem::Unfit),
             (self.is_behind, Problem::Behind),
         ];
-        let own = own.into_iter().find_map(|(applies, problem)| applies.then_some(problem));
-        let unreached = self.unreached.iter().find(|node| remaining.contains(node));
-        own.or(unreached.copied().map(Problem::Unreached))
+        own.into_iter().find_map(|(applies, problem)| applies.then_some(problem))
+    }
+
+    /// Why a group with these `voters` can't rely on this one, while the node `stopped` is down.
+    #[must_use]
+    pub fn problem(&self, voters: &[u64], stopped: u64) -> Option<Problem> {
+        let mut remaining = voters.iter().copied().filter(|id| *id != stopped);
+        let reached = remaining.clone().filter(|id| !self.unreached.contains(id)).count();
+        let lacks_majority = reached <= voters.len() / 2;
+        let needed = remaining.find(|id| lacks_majority && self.unreached.contains(id));
+        self.own_problem().or(needed.map(Problem::Unreached))
     }
 }
 
@@ -76,11 +90,12 @@ impl Voter {
 #[must_use]
 pub fn why_needed(node: u64, voters: &[Voter]) -> Vec<String> {
     let others = voters.iter().filter(|voter| voter.id != node);
-    let remaining: Vec<u64> = others.clone().map(|voter| voter.id).collect();
+    let remaining = others.clone().count();
+    let ids: Vec<u64> = voters.iter().map(|voter| voter.id).collect();
     let describe =
-        |voter: &Voter| Some(format!("node {} {}", voter.id, voter.problem(&remaining)?));
+        |voter: &Voter| Some(format!("node {} {}", voter.id, voter.problem(&ids, node)?));
     let mut reasons: Vec<String> = others.filter_map(describe).collect();
-    if remaining.len() <= voters.len() / 2 {
+    if remaining <= voters.len() / 2 {
         reasons.push(match voters.len() {
             0 => "there is no cluster yet".to_owned(),
             1 => "there is no other voter".to_owned(),
@@ -114,6 +129,7 @@ mod tests {
             (Voter { is_down: true, is_behind: true, ..well(3) }, "node 3 does not answer"),
             (Voter { is_down: true, is_stalled: true, ..well(3) }, "node 3 has a stalled disk"),
             (Voter { is_drained: true, ..well(3) }, "node 3 is drained"),
+            (Voter { is_unfit: true, ..well(3) }, "node 3 is unfit to lead"),
             (Voter { is_full: true, ..well(3) }, "node 3 has a full disk"),
             (Voter { is_behind: true, ..well(3) }, "node 3 has not caught up"),
         ];
@@ -125,10 +141,23 @@ mod tests {
     }
 
     #[test]
-    fn only_the_ends_of_a_broken_link_may_stop() {
+    fn of_three_voters_only_the_ends_of_a_broken_link_may_stop() {
         let voters = [well(1), well(2), Voter { unreached: vec![2], ..well(3) }];
         assert_eq!(why_needed(1, &voters), ["node 3 can't reach node 2"]);
         assert_eq!(why_needed(2, &voters), SAFE);
         assert_eq!(why_needed(3, &voters), SAFE);
+    }
+
+    #[test]
+    fn of_five_voters_any_may_stop_while_each_other_one_reaches_a_majority() {
+        let mut voters = [1, 2, 3, 4, 5].map(well);
+        voters[1].unreached = vec![3];
+        voters[2].unreached = vec![2];
+        for node in 1..=5 {
+            assert_eq!(why_needed(node, &voters), SAFE, "node {node}");
+        }
+        voters[2].unreached.push(4);
+        assert_eq!(why_needed(1, &voters), ["node 3 can't reach node 2"]);
+        assert_eq!(why_needed(4, &voters), SAFE);
     }
 }

@@ -64,7 +64,10 @@ impl Placement {
     pub async fn can_stop(&self, node: NodeId, first: &Members) -> Result<(), BTreeSet<String>> {
         let rule = |group: &Surveyed| {
             let mut voters = group.voters.clone();
+            let ids: Vec<NodeId> = voters.iter().map(|voter| voter.id).collect();
+            let reports = self.builds.fitness.reports(self.client.me().node_id);
             for voter in &mut voters {
+                voter.is_unfit = reports.verdict(voter.id, &ids).is_some();
                 // A voter that only stores the entries could not serve as the leader.
                 voter.is_behind |= self.applied(voter.id, group.id) < group.committed;
             }
@@ -74,24 +77,7 @@ impl Placement {
         self.check_links(node, &mut groups).await;
         let reasons: BTreeSet<String> =
             groups.iter().flat_map(|group| stopping::why_needed(node, &group.voters)).collect();
-        let reasons = if reasons.is_empty() { self.unfit_others(node, &groups) } else { reasons };
         if reasons.is_empty() { Ok(()) } else { Err(reasons) }
-    }
-
-    /// Describes the voters that remain without `node`, and are unfit to lead. One that loses large
-    /// packets looks healthy until the group needs it for a large entry.
-    fn unfit_others(&self, node: NodeId, groups: &[Surveyed]) -> BTreeSet<String> {
-        let reports = self.builds.fitness.reports(self.client.me().node_id);
-        let mut reasons = BTreeSet::new();
-        for group in groups {
-            let voters: Vec<NodeId> = group.voters.iter().map(|voter| voter.id).collect();
-            for id in voters.iter().filter(|id| **id != node) {
-                if let Some(unfit) = reports.verdict(*id, &voters) {
-                    reasons.insert(format!("node {id} is unfit to lead, because {}", unfit.fault));
-                }
-            }
-        }
-        reasons
     }
 
     fn applied(&self, node: NodeId, group: GroupId) -> LogIndex {
@@ -149,7 +135,7 @@ impl Placement {
     /// The groups that have none.
     pub async fn can_lose(&self, node: NodeId) -> Result<(), String> {
         let rule = |Surveyed { id: group, voters, .. }: &Surveyed| {
-            let is_ready = |voter: &&Voter| voter.id != node && voter.problem(&[]).is_none();
+            let is_ready = |voter: &&Voter| voter.id != node && voter.own_problem().is_none();
             let ready = voters.iter().filter(is_ready).count();
             let why = format!(
                 "only {ready} of the {} voters of group {group} are up to date and answer",
@@ -240,7 +226,7 @@ impl Placement {
                 || first.nodes.get(&id).is_some_and(|member| member.drained),
             is_full: report.is_some_and(|report| report.storage_full),
             is_behind: replica.matched_index < committed,
-            unreached: Vec::new(),
+            ..Voter::default()
         }
     }
 }
