@@ -146,13 +146,20 @@ impl Evidence<'_> {
         self.is_majority(1 + usable.count())
     }
 
-    /// Whether most of the other voters that report find their path to `node` broken. One
+    /// Whether most of the other voters that run find their path to `node` broken. One
     /// witness among several may have a bad network itself.
     fn is_unreachable(&self, node: NodeId, which: Which) -> bool {
-        let witnesses = self.others(node).filter(|from| self.reports.0.contains_key(from));
+        let witnesses = self
+            .others(node)
+            .filter(|from| self.reports.0.contains_key(from) || self.is_older(*from));
         let agreeing =
             self.others(node).filter(|from| self.path(*from, node, which) == PathState::Broken);
         2 * agreeing.count() > witnesses.count()
+    }
+
+    /// Whether `node` answers calls but sends no reports, like a release before 0.10.0.
+    fn is_older(&self, node: NodeId) -> bool {
+        !self.reports.0.contains_key(&node) && self.is_reached(node, PeerPaths::calls)
     }
 
     fn is_reached(&self, node: NodeId, which: Which) -> bool {

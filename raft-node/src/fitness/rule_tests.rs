@@ -30,6 +30,9 @@ fn paths(from: NodeId, to: NodeId, changes: &[Change]) -> PeerPaths {
     for change in changes {
         match *change {
             Down(node) if node == to => return PeerPaths { node_id: to, ..PeerPaths::default() },
+            Older(node) if node == to => {
+                return PeerPaths { node_id: to, calls: works, ..PeerPaths::default() };
+            }
             Calls(a, b, state) if is(a, from) && is(b, to) => paths.set_calls(state),
             Large(a, b, state) if is(a, from) && is(b, to) => paths.set_large_messages(state),
             Clients(a, b, state) if is(a, from) && is(b, to) => paths.set_client_port(state),
@@ -88,12 +91,13 @@ fn a_node_with_a_fault_gives_way_to_the_voters_without_it() {
 
 #[test]
 fn a_leader_stays_unless_another_would_do_better() {
-    let table: [(&str, &[Change]); 15] = [
+    let table: [(&str, &[Change]); 16] = [
         ("healthy", &[]),
         ("overload", &[Clients(ALL, 1, Unspecified), Calls(ALL, 1, Unspecified)]),
         ("a slow line", &[Large(1, ALL, Unspecified)]),
         ("one witness with a bad network", &[Clients(2, ALL, Broken), Calls(2, ALL, Broken)]),
         ("one follower with a wrong MTU", &[Large(2, ALL, Broken), Large(ALL, 2, Broken)]),
+        ("one broken link next to an older node", &[Older(3), Calls(2, 1, Broken)]),
         ("all disks hang", &[Stalled(ALL)]),
         ("all certificates have expired", &[Expired(ALL)]),
         ("the only valid certificate is down", &[Expired(1), Expired(2), Down(3)]),
