@@ -58,8 +58,8 @@ alarms! {
         "A group has a leader, but its entries are not stored on a majority of the voters, so its appends fail."
         "Check the disks of the nodes that are named, and the speed and MTU of their links to the leader.";
     NodeUnfit: "node_unfit" true 2
-        "A node runs, but can't serve as a leader: one of its addresses can't be reached, its calls or large packets are lost, or its certificate has expired. It hands its groups over."
-        "Fix that node's firewall, MTU or certificate. It can lead again a few seconds later.";
+        "A node runs, but can't serve as a leader: one of its addresses can't be reached, its calls, large packets or entries are lost, or its certificate has expired. It hands its groups over."
+        "Fix that node's firewall, MTU or certificate. It can lead again a few seconds later; after lost entries, that takes a few minutes or a restart.";
     DiskFull: "disk_full" true 0
         "The data disk has less than `disk.reserve_mb` free, so this node refuses appends."
         "Trim or delete logs, or enlarge the disk; appends resume as soon as there is space. With placement, you can also add nodes. A follower that stays full after a deletion has no space to receive it, and needs a larger disk.";

@@ -243,7 +243,7 @@ impl Monitor {
         let mut found = Vec::new();
         for Watched { group, .. } in (self.sources.groups)() {
             if !is_faultless {
-                found.extend(service::unfit(&reports, &group.vitals().voters));
+                found.extend(service::unfit(&reports, group.id, &group.vitals().voters));
             }
             if group.role() == Role::Leader
                 && let Some(committed) = committed.get(&group.id)

@@ -11,9 +11,9 @@ use crate::{
 
 /// Every node reports on all voters of its groups, because an unfit one may be out of the
 /// operator's reach.
-pub(super) fn unfit(reports: &Reports, voters: &[NodeId]) -> Vec<(About, String)> {
+pub(super) fn unfit(reports: &Reports, group: GroupId, voters: &[NodeId]) -> Vec<(About, String)> {
     let alarm = |node: &NodeId| {
-        let fault = reports.verdict(*node, voters)?.fault;
+        let fault = reports.verdict(*node, group, voters)?.fault;
         let text = format!("Node {node} is unfit to lead: {fault}.");
         // A stalled disk has its own alarm.
         (fault != Fault::Disk).then_some(((AlarmKind::NodeUnfit, Some(*node), None), text))

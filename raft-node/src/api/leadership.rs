@@ -38,7 +38,7 @@ fn declines(context: &Context, group: &Group) -> Option<String> {
     if !builds.disks.own().accepts_hand_over() {
         return Some(reach::STALLED_LATELY.to_owned());
     }
-    let unfit = builds.fitness.own_verdict(context.node_id, &group.vitals().voters)?;
+    let unfit = builds.fitness.own_verdict(context.node_id, group.id, &group.vitals().voters)?;
     Some(format!("is unfit to lead, because {}", unfit.fault))
 }
 

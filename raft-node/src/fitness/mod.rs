@@ -5,9 +5,11 @@
 //! clients. No guarantee depends on a verdict: a wrong one costs a hand-over.
 //!
 //! - `path`: when a path works, and when it is broken.
+//! - `commits`: when a leader's entries make no progress, and how long that counts against it.
 //! - `rule`: which node gives way, and to which others.
 //! - `group_set`: the compact form of a set of groups in a report.
 
+pub mod commits;
 pub mod group_set;
 pub mod path;
 mod rule;
@@ -73,8 +75,8 @@ impl Fitness {
 
     /// Judges this node, `me`, as the leader of a group with these voters.
     #[must_use]
-    pub fn own_verdict(&self, me: NodeId, voters: &[NodeId]) -> Option<Unfit> {
-        self.reports(me).verdict(me, voters)
+    pub fn own_verdict(&self, me: NodeId, group: GroupId, voters: &[NodeId]) -> Option<Unfit> {
+        self.reports(me).verdict(me, group, voters)
     }
 
     /// Whether a peer leads this group, or is in touch with a node that does.

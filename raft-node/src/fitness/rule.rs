@@ -4,11 +4,16 @@
 //! That orders the voters strictly, so leaderships can't go round in a circle, and a fault that all
 //! voters share moves nothing. Slowness is no fault, because it would follow the load to the next
 //! leader.
+//!
+//! Only leading shows whether a voter is free of [`Fault::Commits`]. So another voter is tried, as
+//! long as those that have failed are a minority.
 
 use std::{collections::BTreeMap, fmt};
 
 use quorate_proto::raft::v1::{PathState, PeerPaths, ServiceReport};
+use quorate_state_machine::types::GroupId;
 
+use super::group_set;
 use crate::member::NodeId;
 
 /// What keeps a node from serving as a leader.
@@ -17,18 +22,21 @@ pub enum Fault {
     Disk,
     OutgoingCalls,
     LargeMessages,
+    /// Its entries make no progress, and no check explains that.
+    Commits,
     Certificate,
     ClientPort,
     PeerPort,
 }
 
 impl Fault {
-    /// With the first three a leader completes no append, with the next two clients can't use it,
+    /// With the first four a leader completes no append, with the next two clients can't use it,
     /// and with the last its followers can't prove their age.
-    const WORST_FIRST: [Self; 6] = [
+    const WORST_FIRST: [Self; 7] = [
         Self::Disk,
         Self::OutgoingCalls,
         Self::LargeMessages,
+        Self::Commits,
         Self::Certificate,
         Self::ClientPort,
         Self::PeerPort,
@@ -43,6 +51,7 @@ impl fmt::Display for Fault {
             Self::LargeMessages => {
                 "its links to the other nodes lose large packets (check the MTU)"
             }
+            Self::Commits => "its entries did not reach the other nodes when it led",
             Self::Certificate => "its certificate has expired",
             Self::ClientPort => "its address for clients can't be reached",
             Self::PeerPort => "its address for peers can't be reached",
@@ -73,14 +82,17 @@ impl Reports {
             [to.calls(), to.large_messages(), to.client_port()].contains(&PathState::Broken)
         };
         !self.0.values().any(|report| {
-            report.disk_stalled || report.certificate_expired || report.paths.iter().any(is_broken)
+            report.disk_stalled
+                || report.certificate_expired
+                || !report.stalled_lately.is_empty()
+                || report.paths.iter().any(is_broken)
         })
     }
 
     /// Judges `node` as the leader of a group with these voters. `None`: no voter would do better.
     #[must_use]
-    pub fn verdict(&self, node: NodeId, voters: &[NodeId]) -> Option<Unfit> {
-        let group = Evidence { reports: self, voters };
+    pub fn verdict(&self, node: NodeId, group: GroupId, voters: &[NodeId]) -> Option<Unfit> {
+        let group = Evidence { reports: self, id: group, voters };
         let mut rivals: Vec<NodeId> = group.others(node).collect();
         for fault in Fault::WORST_FIRST {
             if !group.has(node, fault) {
@@ -102,6 +114,7 @@ impl Reports {
 /// What the reports show about the voters of one group.
 struct Evidence<'a> {
     reports: &'a Reports,
+    id: GroupId,
     voters: &'a [NodeId],
 }
 
@@ -110,6 +123,7 @@ impl Evidence<'_> {
         let Some(report) = self.reports.0.get(&node) else { return false };
         match fault {
             Fault::Disk => report.disk_stalled,
+            Fault::Commits => group_set::contains(&report.stalled_lately, self.id),
             Fault::Certificate => report.certificate_expired,
             Fault::OutgoingCalls => self.lacks_majority(node, PeerPaths::calls),
             Fault::LargeMessages => self.lacks_majority(node, PeerPaths::large_messages),
@@ -126,6 +140,7 @@ impl Evidence<'_> {
             Fault::Certificate => self.path(unfit, rival, PeerPaths::calls) == PathState::Works,
             Fault::OutgoingCalls => self.has_majority(rival, PeerPaths::calls, unfit),
             Fault::LargeMessages => self.has_majority(rival, PeerPaths::large_messages, unfit),
+            Fault::Commits => self.may_commit(rival),
             Fault::ClientPort => self.is_reached(rival, PeerPaths::client_port),
             Fault::PeerPort => self.is_reached(rival, PeerPaths::calls),
         };
@@ -143,6 +158,18 @@ impl Evidence<'_> {
     fn has_majority(&self, node: NodeId, which: Which, without: NodeId) -> bool {
         let others = self.others(node).filter(|to| *to != without);
         let usable = others.filter(|to| self.path(node, *to, which) == PathState::Works);
+        self.is_majority(1 + usable.count())
+    }
+
+    /// Whether the large messages of `node` reach a majority of voters that have not failed as
+    /// leaders. Paths from and to an older release are not checked, and are assumed to work.
+    fn may_commit(&self, node: NodeId) -> bool {
+        let runs = |voter| self.is_reached(voter, PeerPaths::calls);
+        let works = |to| match self.is_older(node) || self.is_older(to) {
+            true => runs(node) && runs(to),
+            false => self.path(node, to, PeerPaths::large_messages) == PathState::Works,
+        };
+        let usable = self.others(node).filter(|to| works(*to) && !self.has(*to, Fault::Commits));
         self.is_majority(1 + usable.count())
     }
 

@@ -95,7 +95,7 @@ pub struct Successor {
     pub is_full: bool,
     /// The leader's term.
     term: Term,
-    /// It has all committed entries, but the later ones don't reach it.
+    /// The leader's uncommitted entries don't reach it.
     lacks_tail: bool,
 }
 

@@ -92,7 +92,11 @@ impl Search<'_> {
         let now = self.group.vitals();
         let matched = now.matched.get(&node).copied().unwrap_or_default();
         let lacks_tail = matched < self.at_start.last_log_index;
-        if lacks_tail && (!self.is_unfit() || matched < now.commit_index) {
+        // A leader whose entries have never got through knows nothing about the others' logs.
+        let others = now.voters.iter().filter(|voter| **voter != self.group.node_id());
+        let best = others.filter_map(|voter| now.matched.get(voter).copied()).max();
+        let needed = now.commit_index.min(best.unwrap_or_default());
+        if lacks_tail && (!self.is_unfit() || matched < needed) {
             return Err(Obstacle::Behind);
         }
         let mut voters = self.electorate();

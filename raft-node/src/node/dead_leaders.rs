@@ -68,7 +68,7 @@ fn candidates(context: &Context, group: &Group, leader: NodeId, zones: &[String]
     let mut voters = group.vitals().voters;
     let is_unfit = disk.reserve.is_full()
         || !disk.builds.disks.own().accepts_hand_over()
-        || disk.builds.fitness.own_verdict(context.node_id, &voters).is_some();
+        || disk.builds.fitness.own_verdict(context.node_id, group.id, &voters).is_some();
     // An unfit node also waits for the leader's unused turn, which puts it after the last turn in
     // the others' order.
     voters.retain(|voter| *voter != leader || is_unfit);

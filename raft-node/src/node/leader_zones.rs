@@ -125,11 +125,11 @@ fn better(
     }
     let me = context.node_id;
     let leading = Leading { me, committed, max_silence: group.leader_lease() * 2 };
-    let node = successor(group.id, me, zones, &voters(context, &members, leading))?;
+    let node = successor(group.id, me, zones, &voters(context, group.id, &members, leading))?;
     Some((vitals.term, node))
 }
 
-fn voters(context: &Context, members: &Members, leading: Leading) -> Vec<Voter> {
+fn voters(context: &Context, group: GroupId, members: &Members, leading: Leading) -> Vec<Voter> {
     let builds = &context.disk.builds;
     let voters = members.nodes.iter().filter(|(_, member)| member.voter);
     let ids: Vec<NodeId> = voters.clone().map(|(node, _)| *node).collect();
@@ -142,7 +142,7 @@ fn voters(context: &Context, members: &Members, leading: Leading) -> Vec<Voter> 
                 && builds.disks.of(*node).health != Health::Stalled),
         may_lead: builds.of(*node).is_some_and(|build| !build.drained)
             && !builds.is_full(*node)
-            && reports.verdict(*node, &ids).is_none()
+            && reports.verdict(*node, group, &ids).is_none()
             && builds.disks.of(*node).health.accepts_hand_over(),
     };
     voters.map(voter).collect()

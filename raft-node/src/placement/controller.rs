@@ -9,7 +9,7 @@ use quorate_proto::{
     },
     raft::v1::{CopyReport, MoveStep, PlacementCall},
 };
-use quorate_state_machine::command::Command;
+use quorate_state_machine::{command::Command, types::GroupId};
 
 use super::{
     Placement, Survey, agent, duties, first_group,
@@ -411,7 +411,7 @@ impl<'a> Controller<'a> {
             let next = report.replicas.iter().find(|replica| replica.node_id == to)?;
             let voters = report.replicas.iter().filter(|replica| replica.voter);
             let voters: Vec<NodeId> = voters.map(|replica| replica.node_id).collect();
-            let is_fit = reports.verdict(to, &voters).is_none();
+            let is_fit = reports.verdict(to, GroupId(group), &voters).is_none();
             (is_fit && next.answers && next.matched_index >= *committed)
                 .then(|| (*leader, MoveStep { group, hand_over_to: to, ..MoveStep::default() }))
         };

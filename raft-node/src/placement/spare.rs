@@ -67,7 +67,7 @@ impl Placement {
             let ids: Vec<NodeId> = voters.iter().map(|voter| voter.id).collect();
             let reports = self.builds.fitness.reports(self.client.me().node_id);
             for voter in &mut voters {
-                voter.is_unfit = reports.verdict(voter.id, &ids).is_some();
+                voter.is_unfit = reports.verdict(voter.id, group.id, &ids).is_some();
                 // A voter that only stores the entries could not serve as the leader.
                 voter.is_behind |= self.applied(voter.id, group.id) < group.committed;
             }

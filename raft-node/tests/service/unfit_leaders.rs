@@ -34,11 +34,16 @@ const VERDICT_WITHIN: Duration = Duration::from_secs(8);
 /// A busy machine causes no election with these.
 const PATIENT: &str = "[raft]\nheartbeat_ms = 100\nelection_min_ms = 2000\nelection_max_ms = 3000";
 
+/// The end of the path `/quorate.raft.v1.PeerService/Append`, as HTTP/2 compresses it.
+const APPEND_PATH: [u8; 6] = [0x62, 0x1a, 0xeb, 0x2d, 0x52, 0x7f];
+
 /// The state of the links between the nodes.
 #[derive(Default)]
 struct Network {
     /// The nodes whose calls lose large packets.
     wrong_mtu: Vec<usize>,
+    /// The nodes whose append lanes deliver nothing, while all their checks succeed.
+    loses_entries: Vec<usize>,
     latency: Duration,
     per_byte: Duration,
 }
@@ -46,6 +51,7 @@ struct Network {
 struct Connection {
     network: Arc<Mutex<Network>>,
     loses_large: AtomicBool,
+    is_append_lane: AtomicBool,
 }
 
 impl Policy for Connection {
@@ -62,7 +68,13 @@ impl Policy for Connection {
         if direction == Direction::Requests && self.network.lock().wrong_mtu.iter().any(is_from) {
             self.loses_large.store(true, Ordering::Relaxed);
         }
-        if chunk.len() > 1_400 && self.loses_large.load(Ordering::Relaxed) {
+        if chunk.windows(APPEND_PATH.len()).any(|bytes| bytes == APPEND_PATH) {
+            self.is_append_lane.store(true, Ordering::Relaxed);
+        }
+        let is_lost_entry = direction == Direction::Requests
+            && self.is_append_lane.load(Ordering::Relaxed)
+            && self.network.lock().loses_entries.iter().any(is_from);
+        if is_lost_entry || (chunk.len() > 1_400 && self.loses_large.load(Ordering::Relaxed)) {
             std::future::pending::<()>().await;
         }
         true
@@ -75,7 +87,11 @@ async fn on_a_network() -> (Cluster, Arc<Mutex<Network>>) {
         let listener = TcpListener::bind(("127.0.0.1", from)).await.expect("a free port");
         let network = network.clone();
         runtime::spawn(forward::serve(listener, move |caller, _| {
-            let connection = Connection { network: network.clone(), loses_large: false.into() };
+            let connection = Connection {
+                network: network.clone(),
+                loses_large: false.into(),
+                is_append_lane: false.into(),
+            };
             async move {
                 let node = TcpStream::connect(("127.0.0.1", to)).await?;
                 forward::carry(caller, node, &connection).await
@@ -234,4 +250,38 @@ async fn callers_that_use_up_the_leaders_connections_cause_no_election() {
     let status = callers[0].status(StatusRequest {}).await.expect("a status").into_inner();
     assert!(status.alarms.iter().all(|alarm| alarm.name != "node_unfit"), "{:?}", status.alarms);
     assert!(!cluster.log(leader).contains("gave way"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_commits_nothing_gives_way_although_all_checks_succeed() {
+    let (cluster, network) = on_a_network().await;
+    let first = with_a_log(&cluster).await;
+    // Not even the first entry of its term gets through.
+    let faulty = (first + 1) % 3;
+    network.lock().loses_entries = vec![faulty];
+    let request = TransferLeaderRequest { group: 0, to: faulty as u64 + 1 };
+    cluster.admin(first).transfer_leader(request).await.expect("it can be elected");
+    cluster.wait_for(faulty, "leads", |group| group.role() == Role::Leader).await;
+    let new = successor(&cluster, faulty, "did not reach the other nodes").await;
+    append(&mut cluster.logs(new), "a", &["after"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unexplained_stall_that_all_nodes_share_moves_the_leader_only_once() {
+    let (cluster, network) = on_a_network().await;
+    let old = with_a_log(&cluster).await;
+    network.lock().loses_entries = vec![0, 1, 2];
+    let _stuck = append_large(&cluster, old, 100);
+    cluster.wait_for(old, "gives way", |group| group.role() != Role::Leader).await;
+    let other_leader = async || {
+        let leader = cluster.status(old).await.and_then(|group| group.leader);
+        leader.filter(|leader| leader.node_id != old as u64 + 1).ok_or("no other node leads")
+    };
+    let leader = until(TIMEOUT, other_leader).await.expect("a successor");
+    let new = leader.node_id as usize - 1;
+    raised(&cluster, new, "commits_stalled").await;
+    runtime::sleep(VERDICT_WITHIN).await;
+    network.lock().loses_entries.clear();
+    append(&mut cluster.logs(new), "a", &["after"]).await;
+    assert_eq!(term(&cluster, new).await, leader.term);
 }

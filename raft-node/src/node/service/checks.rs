@@ -2,17 +2,20 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use quorate_proto::raft::v1::{PathState, PeerPaths};
-use quorate_state_machine::types::{GroupId, LogIndex};
+use bytes::Bytes;
+use quorate_proto::raft::v1::{PathState, PeerPaths, ServiceReport};
+use quorate_state_machine::types::GroupId;
 
 use super::{
     overload::Overload,
     peer_checks::{PeerChecks, Round},
+    progress::Observer,
 };
 use crate::{
     api::context::Context,
     certificates::Security,
     fitness::{
+        commits::Commits,
         group_set,
         path::{TICK, TICKS_PER_S},
     },
@@ -28,8 +31,7 @@ pub(in crate::node) struct Checks {
     security: Security,
     overload: Overload,
     peers: BTreeMap<NodeId, PeerChecks>,
-    /// The commit index of each group that had uncommitted entries at the previous tick.
-    waiting: BTreeMap<GroupId, LogIndex>,
+    commits: BTreeMap<GroupId, Commits>,
 }
 
 impl Checks {
@@ -46,7 +48,7 @@ impl Checks {
             security,
             overload,
             peers: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            commits: BTreeMap::new(),
         }
     }
 
@@ -70,9 +72,12 @@ impl Checks {
         }
         let led: Vec<&Group> = groups.iter().filter(|group| group.role() == Role::Leader).collect();
         let reports = fitness.of_peers();
+        let own = fitness.own();
+        self.follow_commits(&groups, &own, &reports);
 
+        let is_late = |commits: &Commits| commits.is_overdue() || commits.has_stalled_lately();
         let is_lossy = |to: &PeerPaths| to.large_messages() == PathState::Broken;
-        let doubts_links = self.has_stuck_commit(&led) || fitness.own().paths.iter().any(is_lossy);
+        let doubts_links = self.commits.values().any(is_late) || own.paths.iter().any(is_lossy);
         let has_expired = self.security.certificate_left().is_some_and(|left| left.is_zero());
         let turned_away = self.security.clients.turned_away() + self.security.peers.turned_away();
         let is_overloaded = self.overload.tick(turned_away);
@@ -91,6 +96,8 @@ impl Checks {
             report.answers_checks = !is_overloaded;
             report.certificate_expired = has_expired;
             report.doubts_links = doubts_links;
+            report.stalled = self.groups_where(Commits::is_stalled);
+            report.stalled_lately = self.groups_where(Commits::has_stalled_lately);
             report.leads = group_set::of(led.iter().map(|group| group.id));
             report.peers_lead = group_set::union(reports.into_values().map(|peer| peer.leads));
         });
@@ -106,13 +113,22 @@ impl Checks {
         }
     }
 
-    /// Whether one of these groups has committed nothing since the previous tick, although entries waited.
-    fn has_stuck_commit(&mut self, led: &[&Group]) -> bool {
-        let waiting = led.iter().filter_map(|group| {
-            let vitals = group.vitals();
-            (vitals.last_log_index > vitals.commit_index).then_some((group.id, vitals.commit_index))
-        });
-        let before = std::mem::replace(&mut self.waiting, waiting.collect());
-        self.waiting.iter().any(|(group, committed)| before.get(group) == Some(committed))
+    fn follow_commits(
+        &mut self,
+        groups: &[Group],
+        own: &ServiceReport,
+        peers: &BTreeMap<NodeId, ServiceReport>,
+    ) {
+        let observer = Observer { client: &self.client, own, peers };
+        let mut before = std::mem::take(&mut self.commits);
+        for group in groups {
+            let mut commits = before.remove(&group.id).unwrap_or_default();
+            commits.tick(observer.observe(group));
+            self.commits.insert(group.id, commits);
+        }
+    }
+
+    fn groups_where(&self, holds: fn(&Commits) -> bool) -> Bytes {
+        group_set::of(self.commits.iter().filter(|(_, commits)| holds(commits)).map(|(id, _)| *id))
     }
 }

@@ -3,11 +3,13 @@
 //! Heartbeats keep a leader in place even if it serves nobody, so Raft would not replace it.
 //!
 //! - `checks`: writes this node's report; `peer_checks`: the calls to one peer.
+//! - `progress`: how far its entries have come, and what explains a delay.
 //! - `overload`: when failed checks of this node don't count.
 
 mod checks;
 mod overload;
 mod peer_checks;
+mod progress;
 
 use std::{
     collections::BTreeMap,
@@ -51,11 +53,13 @@ pub(super) async fn watch(context: Weak<Context>, log: impl RaftLog) {
         for group in groups {
             let verdict = match is_faultless {
                 true => None,
-                false => reports.verdict(context.node_id, &group.vitals().voters),
+                false => reports.verdict(context.node_id, group.id, &group.vitals().voters),
             };
             // Its undelivered entries would win it every election. The verdict shows that the
             // others have a majority without it.
-            let cannot_send = verdict.as_ref().is_some_and(|it| it.fault == Fault::LargeMessages);
+            let cannot_send = verdict
+                .as_ref()
+                .is_some_and(|it| matches!(it.fault, Fault::LargeMessages | Fault::Commits));
             group.set_stuck(cannot_send || !can_vote || detector.is_stuck(Worker::Apply(group.id)));
             if let Some(unfit) = verdict
                 && group.role() == Role::Leader
@@ -87,7 +91,7 @@ async fn give_way(context: Arc<Context>, group: Group, unfit: Unfit, can_vote: b
         else {
             continue;
         };
-        if context.disk.builds.fitness.own_verdict(me, &voters).is_none() {
+        if context.disk.builds.fitness.own_verdict(me, group.id, &voters).is_none() {
             return;
         }
         match successor.take_over(peers, &group).await {

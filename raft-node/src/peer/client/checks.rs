@@ -7,7 +7,10 @@ use quorate_proto::raft::v1::{self as pb, control_frame::Request, control_reply_
 use quorate_state_machine::types::GroupId;
 
 use super::{CallError, PeerClient};
-use crate::peer::transport::{PeerAddress, PeerTransport};
+use crate::{
+    member::NodeId,
+    peer::transport::{PeerAddress, PeerTransport},
+};
 
 /// More than a jumbo frame, and little enough for a slow line that is busy.
 static PADDING: [u8; 10_000] = [0; 10_000];
@@ -39,5 +42,11 @@ impl PeerClient {
         let answer = self.transport.hello(&self.route(to), request, timeout).await;
         let peer = to.node_id;
         answer.inspect_err(|error| tracing::debug!(peer, %error, "a large message failed")).is_ok()
+    }
+
+    /// Whether entries are advancing on a slow line to a peer.
+    #[must_use]
+    pub fn is_sending_slowly(&self, to: NodeId) -> bool {
+        self.transport.append_progress_age(to).is_some_and(|age| age < self.options.append_deadline)
     }
 }
