@@ -17,6 +17,7 @@ mod placement;
 pub mod refusals;
 pub mod requests;
 pub mod route;
+mod runners;
 pub mod services;
 pub mod sites;
 pub mod stopping;

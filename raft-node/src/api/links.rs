@@ -26,7 +26,7 @@ use super::{
     levels, logs, read,
     relay::{Errand, Gathered},
 };
-use crate::{layout::covers, raft::group::Leader, read::origin::RunnerReport};
+use crate::{layout::covers, raft::group::Leader};
 
 /// The longest problem that a runner reports.
 const MAX_PROBLEM_BYTES: u64 = 1024;
@@ -124,16 +124,9 @@ fn status(
 ) -> Result<LinkStatus, ApiError> {
     let (copy, applied) = ((group, link.generation), view.applied().unwrap_or_default().index);
     // A split ends the run, and the next one need not wait for it.
-    let runner = context.origins.runner(copy).filter(|_| link.run > 0).map(|(silent, report)| {
-        RunnerStatus {
-            name: report.name,
-            behind_records: report.behind_records,
-            problem: report.problem,
-            silent_ms: errors::age_ms(silent),
-            format_level: report.format_level,
-            token_expires_ms: report.token_expires_ms,
-        }
-    });
+    let heard = context.origins.runner(copy).filter(|_| link.run > 0);
+    let runner =
+        heard.map(|(silent, report)| RunnerStatus { silent_ms: errors::age_ms(silent), ..report });
     let notice = match view.notice(&link.key)? {
         Notice::None => LinkNotice::Unspecified,
         Notice::Switching => LinkNotice::Switching,
@@ -379,16 +372,14 @@ pub(super) async fn forks(
     Ok(wire::ListForksResponse { forks: forks.collect(), next_page })
 }
 
-fn report(runner: RunnerStatus) -> Result<RunnerReport, ApiError> {
+fn report(runner: RunnerStatus) -> Result<RunnerStatus, ApiError> {
     at_most("the number of bytes in the runner's name", runner.name.len() as u64, u8::MAX.into())?;
     at_most("the number of bytes in `problem`", runner.problem.len() as u64, MAX_PROBLEM_BYTES)?;
-    Ok(RunnerReport {
-        name: runner.name,
-        behind_records: runner.behind_records,
-        problem: runner.problem,
-        format_level: runner.format_level,
-        token_expires_ms: runner.token_expires_ms,
-    })
+    at_most("the number of `groups`", runner.groups.len() as u64, MAX_GROUPS.into())?;
+    for group in &runner.groups {
+        at_most("a group's number", (*group).into(), (MAX_GROUPS - 1).into())?;
+    }
+    Ok(runner)
 }
 
 pub(super) async fn prove(

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use quorate_proto::admin::v1::RunnerStatus;
 use quorate_state_machine::{
     planted,
     types::{GroupId, LogIndex, Term},
@@ -23,16 +24,6 @@ const REPORT_COUNTS: Duration = Duration::from_secs(3);
 
 /// A group, and the generation of one of its links.
 pub type CopyId = (GroupId, u64);
-
-/// What a runner says about itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RunnerReport {
-    pub name: String,
-    pub behind_records: Option<u64>,
-    pub problem: String,
-    pub format_level: u32,
-    pub token_expires_ms: u64,
-}
 
 /// The proofs of all links of a node.
 pub struct Origins {
@@ -51,7 +42,7 @@ struct Known {
 #[derive(Default)]
 struct Tracked {
     proofs: Proofs,
-    runner: Option<(BootInstant, RunnerReport)>,
+    runner: Option<(BootInstant, RunnerStatus)>,
 }
 
 impl Origins {
@@ -109,7 +100,7 @@ impl Origins {
     }
 
     /// Notes that the link's runner is alive; `None`: that it has left.
-    pub fn report(&self, copy: CopyId, report: Option<RunnerReport>) {
+    pub fn report(&self, copy: CopyId, report: Option<RunnerStatus>) {
         let now = self.clock.boot();
         self.valid().copies.entry(copy).or_default().runner = report.map(|report| (now, report));
     }
@@ -135,7 +126,7 @@ impl Origins {
 
     /// The runner's last report, and how long ago it came.
     #[must_use]
-    pub fn runner(&self, copy: CopyId) -> Option<(Duration, RunnerReport)> {
+    pub fn runner(&self, copy: CopyId) -> Option<(Duration, RunnerStatus)> {
         let (at, report) = self.valid().copies.get(&copy)?.runner.clone()?;
         Some((self.clock.boot().since(at), report))
     }
@@ -147,13 +138,13 @@ impl Origins {
             .is_some_and(|(silent, report)| silent <= within && report.problem.is_empty())
     }
 
-    /// The groups with which the runner's problem begins, such as "group 2 of the source". The rest
-    /// of that text is not for readers, because it may name other logs and the source's addresses.
+    /// The groups that hold up the runner, such as "group 2 of the source". The text of its problem
+    /// is not for readers, because it may name other logs and the source's addresses.
     #[must_use]
     pub fn missing_groups(&self, copy: CopyId) -> Option<String> {
-        let (silent, report) = self.runner(copy)?;
-        let (subject, _) = report.problem.split_once(": ")?;
-        (silent <= REPORT_COUNTS && subject.starts_with("group")).then(|| subject.to_owned())
+        let (_, report) = self.runner(copy).filter(|(silent, _)| *silent <= REPORT_COUNTS)?;
+        let of_source = report.failing_source_groups().map(|groups| groups + " of the source");
+        of_source.or_else(|| report.failing_copy_groups().map(|groups| groups + " of the copy"))
     }
 
     /// Changes with each new proof.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Error, Event, Mirror, Observation, Result,
-    run::{BACKOFF, OF_THE_SOURCE, Run, back_off, jittered},
+    run::{BACKOFF, Run, back_off, jittered},
     site::{Site, is_copy},
     status,
 };
@@ -229,7 +229,7 @@ impl Service<'_> {
         {
             Some(active) => {
                 let source = if reversed { &here } else { &other };
-                if active.problem.contains(OF_THE_SOURCE)
+                if active.failing_source_groups().is_some()
                     && source.client.list_links(true).await.is_ok()
                 {
                     let since = failing_since.unwrap_or_else(Instant::now);

@@ -14,11 +14,7 @@ use serde_json::{Value, json};
 
 use super::{other_profile, time};
 use crate::{
-    Link, Role,
-    run::{OF_THE_SOURCE, name_the_source},
-    site::is_ending,
-    status::missing_groups,
-    topics::name_topics,
+    Link, Role, run::with_profile, site::is_ending, status::missing_groups, topics::name_topics,
 };
 
 /// A runner that works reports several times a second.
@@ -155,8 +151,7 @@ fn outage(link: &Link, missing: &[u32]) -> Option<String> {
         ));
     }
     let runner = link.runner.as_ref().filter(|runner| runner.silent_ms <= SILENT_MS)?;
-    let (group, _) =
-        runner.problem.split_once(OF_THE_SOURCE).filter(|_| link.role == Role::Copy)?;
+    let group = runner.failing_source_groups().filter(|_| link.role == Role::Copy)?;
     Some(format!(
         "The runner works, but can't read {group} of the source, so those logs fall behind. Check \
          quorate --profile SOURCE --no-env status."
@@ -263,7 +258,10 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
         let report = runner.filter(|r| !r.problem.is_empty() || r.silent_ms > SILENT_MS).map(|r| {
             let problem = if r.problem.is_empty() { "no problem" } else { &r.problem };
             // A runner of release 0.8.0 reports the source's commands as they are.
-            let problem = name_the_source(problem);
+            let problem = match r.failing_source_groups() {
+                Some(_) => with_profile("SOURCE", problem),
+                None => problem.to_owned(),
+            };
             format!("{} ago, the runner reported: {problem}", time(r.silent_ms))
         });
         for note in attention.iter().chain(&report).chain(&remarks(link)) {

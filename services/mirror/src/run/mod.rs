@@ -10,6 +10,7 @@ mod growth;
 mod lane;
 mod omissions;
 mod past;
+mod problem;
 mod prover;
 mod restriction;
 mod writer;
@@ -31,14 +32,13 @@ use quorate_client::{
         ProvenGroup, RunnerStatus, StartRun,
     },
 };
-use quorate_proto::groups::name_groups;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
 pub(crate) use self::writer::Writer;
-use self::{growth::Growth, past::Past};
+use self::{growth::Growth, past::Past, problem::Problem};
 use crate::{
     Error, Event, Mirror, Observation, Result,
     packer::known_log,
@@ -48,13 +48,6 @@ use crate::{
 /// The limits of `RunnerStatus`.
 const NAME_BYTES: usize = 255;
 const PROBLEM_BYTES: usize = 1024;
-
-/// In a runner's problem, this follows the groups and precedes the error. Nodes quote the part
-/// before the colon when they refuse a read.
-pub(crate) const OF_THE_SOURCE: &str = " of the source: ";
-
-const INTERRUPTED: &str = "a switch was interrupted after it sealed the source, so logs have no \
-                           writing site: repeat `quorate mirror switch` at this site";
 
 pub(crate) struct Run<'a> {
     mirror: &'a Mirror,
@@ -112,12 +105,11 @@ impl Progress {
         self.lanes.iter().map(|lane| lane.behind_records).sum()
     }
 
-    /// The oldest failure of a lane. Its text names the groups of all lanes that fail.
-    fn problem(&self) -> Option<(Instant, String)> {
+    /// The oldest failure of a lane, with the groups of all lanes that fail.
+    fn problem(&self) -> Option<(Instant, Problem)> {
         let (since, error) = self.lanes.iter().filter_map(|lane| lane.problem.as_ref()).min()?;
         let failing = (0..).zip(&self.lanes).filter(|(_, lane)| lane.problem.is_some());
-        let groups: Vec<u32> = failing.map(|(group, _)| group).collect();
-        Some((*since, format!("{}{OF_THE_SOURCE}{error}", name_groups(groups))))
+        Some((*since, Problem::of_source(failing.map(|(group, _)| group).collect(), error)))
     }
 }
 
@@ -133,14 +125,6 @@ pub(crate) async fn back_off(backoff: &mut Backoff) {
 /// Between half of `bound` and all of it, so that runners that began together drift apart.
 pub(crate) fn jittered(bound: Duration) -> Duration {
     bound.mul_f64(rand::random_range(0.5..1.0))
-}
-
-/// Keeps the commands in a lane's problem from naming the site at which it is shown.
-pub(crate) fn name_the_source(problem: &str) -> String {
-    match problem.contains(OF_THE_SOURCE) {
-        true => with_profile("SOURCE", problem),
-        false => problem.to_owned(),
-    }
 }
 
 /// Gives each command in `text` a placeholder for its profile.
@@ -267,12 +251,10 @@ impl<'a> Run<'a> {
     }
 
     /// Why not everything is being copied.
-    fn problem(&self, progress: &Progress) -> Option<String> {
+    fn problem(&self, progress: &Progress) -> Option<Problem> {
+        let of_source = progress.problem().map(|(_, problem)| problem);
         let missing = &self.target.missing_groups;
-        let of_target =
-            || format!("{} of the copy: no majority; the rest is copied", name_groups(missing));
-        let of_source = progress.problem().map(|(_, problem)| name_the_source(&problem));
-        of_source.or_else(|| (!missing.is_empty()).then(of_target))
+        of_source.or_else(|| (!missing.is_empty()).then(|| Problem::of_copy(missing)))
     }
 
     /// Raises the target's entries in one step with the change that depends on them.
@@ -296,7 +278,7 @@ impl<'a> Run<'a> {
                 let age = progress.copied_until().map(|until| until.elapsed());
                 self.mirror.observe(Observation::Lag { records: behind, age });
                 let event = match self.problem(&progress) {
-                    Some(problem) => Some(Event::Problem(problem)),
+                    Some(problem) => Some(Event::Problem(problem.text)),
                     None => progress
                         .copied_until()
                         .and(behind)
@@ -323,13 +305,15 @@ impl<'a> Run<'a> {
     fn runner_status(&self, progress: &Progress) -> RunnerStatus {
         // A switch takes over the run before it seals, so only a later run finds the source sealed.
         let sealed = self.source.rows.iter().any(|row| is_sealed(row, self.term));
-        let otherwise = if sealed { INTERRUPTED } else { "" };
-        let problem = self.problem(progress).unwrap_or_else(|| otherwise.to_owned());
+        let interrupted = || sealed.then(Problem::interrupted_switch);
+        let problem = self.problem(progress).or_else(interrupted).unwrap_or_default();
         let expiries = [progress.source_token_expires_ms, progress.target_token_expires_ms];
         RunnerStatus {
             name: shortened(self.runner, NAME_BYTES),
             behind_records: progress.behind_records(),
-            problem: shortened(&problem, PROBLEM_BYTES),
+            problem: shortened(&problem.text, PROBLEM_BYTES),
+            cause: problem.cause.into(),
+            groups: problem.groups,
             silent_ms: 0,
             format_level: quorate_client::copy::FORMAT_LEVEL,
             token_expires_ms: expiries.into_iter().filter(|ms| *ms > 0).min().unwrap_or(0),
@@ -350,7 +334,7 @@ impl<'a> Run<'a> {
                 if let Some((since, problem)) = progress.problem()
                     && since.elapsed() > timeout
                 {
-                    return Err(Error::Stuck(name_the_source(&problem)));
+                    return Err(Error::Stuck(problem.text));
                 }
             }
             changes.changed().await.expect("the run has the sender");

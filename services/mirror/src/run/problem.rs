@@ -1,0 +1,35 @@
+//! Why a run doesn't copy everything, as it reports that to the nodes.
+//!
+//! Programs before 0.10.0 take the groups and the site from the text before the first colon.
+
+use quorate_proto::{admin::v1::RunnerCause, groups::name_groups};
+
+use super::with_profile;
+
+/// The default stands for no problem.
+#[derive(Default)]
+pub(super) struct Problem {
+    pub cause: RunnerCause,
+    pub groups: Vec<u32>,
+    pub text: String,
+}
+
+impl Problem {
+    pub fn of_source(groups: Vec<u32>, error: &str) -> Self {
+        // The error's commands must not name the site at which they are shown.
+        let error = with_profile("SOURCE", error);
+        let text = format!("{} of the source: {error}", name_groups(&groups));
+        Self { cause: RunnerCause::SourceGroups, groups, text }
+    }
+
+    pub fn of_copy(missing: &[u32]) -> Self {
+        let text = format!("{} of the copy: no majority; the rest is copied", name_groups(missing));
+        Self { cause: RunnerCause::CopyGroups, groups: missing.to_vec(), text }
+    }
+
+    pub fn interrupted_switch() -> Self {
+        let text = "a switch was interrupted after it sealed the source, so logs have no writing \
+                    site: repeat `quorate mirror switch` at this site";
+        Self { cause: RunnerCause::Other, groups: Vec::new(), text: text.to_owned() }
+    }
+}
