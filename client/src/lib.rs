@@ -200,6 +200,7 @@ pub use pipe::{AppendAttempt, AppendPipe};
 pub use position::{NotHex, Position, ProducerId};
 pub use presence::{Presence, ServiceKind};
 pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};
+pub use quorate_tls::failure::ConnectionFailure;
 pub use reader::{Read, Reader};
 pub use replicas::Route;
 pub use retention::{OnFull, Retained, Retention, RetentionPolicy};

@@ -9,6 +9,7 @@
 //! - `presented`: a client certificate's id, and when its expiry is announced; `witness`: which one a handshake had.
 //! - `pinned`: connections to a cluster of which only the authority's hash is known.
 //! - `connector` (feature): connections of gRPC clients; `coalesce` sends their small writes together.
+//! - `failure` (with `connector`): why such a connection has failed.
 //! - `line` (with `connector`): tells a slow connection from a dead one.
 //! - `listen` (with `connector`): the sockets of servers, for IPv4 and IPv6.
 //! - `authority` (feature): issues certificates.
@@ -20,6 +21,8 @@ pub mod clock;
 pub mod coalesce;
 #[cfg(feature = "connector")]
 pub mod connector;
+#[cfg(feature = "connector")]
+pub mod failure;
 pub mod identity;
 #[cfg(feature = "connector")]
 pub mod line;

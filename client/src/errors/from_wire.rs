@@ -4,6 +4,7 @@ use std::{error::Error as StdError, time::Duration};
 
 use prost::Message;
 use quorate_proto::{cluster::WRONG_CLUSTER, v1 as wire};
+use quorate_tls::failure::ConnectionFailure;
 use tonic::{Code, Status};
 
 use super::{
@@ -84,6 +85,7 @@ impl Error {
             _ => {
                 let mut error = Self::broken(effect, message);
                 error.0.unreached = never_sent(status);
+                error.0.reason = ConnectionFailure::of(status).map(ErrorReason::Connection);
                 error
             }
         }

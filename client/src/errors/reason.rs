@@ -1,6 +1,7 @@
 //! What tells apart errors of one kind, so that no program has to read their messages.
 
 use quorate_proto::v1 as wire;
+use quorate_tls::failure::ConnectionFailure;
 
 /// What exactly has caused an error; from [`Error::reason`](super::Error::reason).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub enum ErrorReason {
     UnknownTopic,
     /// A partition's log is missing, and may have had records.
     LostPartition,
+    /// The connection has failed, possibly because of its TLS settings.
+    Connection(ConnectionFailure),
 }
 
 impl ErrorReason {

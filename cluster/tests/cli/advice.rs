@@ -85,3 +85,27 @@ fn a_command_from_a_node_names_its_cluster_and_data_stays_as_it_is() {
     assert_eq!(shown, "put \"quorate status\" into t at offset 0\n");
     assert_eq!(cluster.ok(&["read", "t"]), "quorate log list\n");
 }
+
+#[test]
+fn each_mistake_with_tls_gets_its_own_advice() {
+    let secured = Cluster::secured_as("ac5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10", 1);
+    let foreign = Cluster::secured_as("bc5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10", 1);
+    let plain = Cluster::another(1);
+    let file = |name: &str| foreign.path("certs").join(name).display().to_string();
+    let [ca, certificate, key] = ["ca.pem", "client-root.pem", "client-root.key"].map(file);
+    // A client checks its own certificate first, so it has to trust that authority too.
+    let both = file("both.pem");
+    let authorities = [&secured, &foreign].map(|c| fs::read(c.path("certs/ca.pem")).unwrap());
+    fs::write(&both, authorities.concat()).unwrap();
+    let table = [
+        (&plain, &ca, "does not speak TLS"),
+        (&secured, &ca, "--ca has to name"),
+        (&secured, &both, "refuses this client"),
+    ];
+    for (cluster, trusted, advice) in table {
+        let mut args = vec!["log", "describe", "a", "--timeout", "300ms", "--ca", trusted.as_str()];
+        args.extend(["--certificate", certificate.as_str(), "--tls-key", key.as_str()]);
+        // The last attempt may time out, or see only that the connection was closed.
+        cluster.wait(advice, |c| c.fails(&args, 1).contains(advice));
+    }
+}

@@ -1,6 +1,6 @@
 //! The SDK's errors as messages for people, with advice on what to do.
 
-use quorate_client::{Effect, Error, ErrorKind, ErrorReason, topic::TopicError};
+use quorate_client::{ConnectionFailure, Effect, Error, ErrorKind, ErrorReason, topic::TopicError};
 
 use super::{plain, short};
 use crate::{
@@ -62,28 +62,23 @@ fn is_about_nodes(kind: ErrorKind) -> bool {
     )
 }
 
-/// What to do about a connection that ended before the first answer. Both ends report in their libraries'
-/// words what they expected.
-fn connection_advice(message: &str) -> Option<&'static str> {
-    let known = [
-        (
-            "InvalidContentType",
-            "the node does not speak TLS there: use http://, or set tls.certificate",
-        ),
-        (
-            "invalid peer certificate",
-            "--ca has to name the ca.pem of the authority that issued the node's certificate",
-        ),
-        (
-            "received fatal alert",
-            "the node refuses this client's certificate; quorate cert check FILE shows what is wrong",
-        ),
-        (
-            "connection reset",
-            "if the node accepts only TLS, add --ca FILE; quorate status shows which nodes answer",
-        ),
-    ];
-    known.iter().find(|(text, _)| message.contains(text)).map(|(_, advice)| *advice)
+/// What to do about a connection that ended before the first answer.
+fn connection_advice(failure: ConnectionFailure) -> Option<&'static str> {
+    Some(match failure {
+        ConnectionFailure::NotTls => {
+            "the node does not speak TLS there: use http://, or set tls.certificate"
+        }
+        ConnectionFailure::UntrustedServer => {
+            "--ca has to name the ca.pem of the authority that issued the node's certificate"
+        }
+        ConnectionFailure::RefusedClient => {
+            "the node refuses this client's certificate; quorate cert check FILE shows what is wrong"
+        }
+        ConnectionFailure::Reset => {
+            "if the node accepts only TLS, add --ca FILE; quorate status shows which nodes answer"
+        }
+        _ => return None,
+    })
 }
 
 /// The arguments of `quorate access add` that allow what a node has refused.
@@ -109,8 +104,8 @@ fn advice(error: &Error) -> Option<String> {
         let mut attempts = error.attempts().iter().chain([error]);
         return attempts.any(|attempt| attempt.kind() == ErrorKind::Corrupt).then(verify);
     }
-    if error.kind() == ErrorKind::Unavailable
-        && let Some(advice) = connection_advice(error.message())
+    if let Some(ErrorReason::Connection(failure)) = error.reason()
+        && let Some(advice) = connection_advice(*failure)
     {
         return Some(advice.to_owned());
     }
