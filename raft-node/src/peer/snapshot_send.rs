@@ -29,6 +29,7 @@ use crate::{
     log_store,
     member::ReplicaId,
     raft::{
+        catching_up::CopyFailure,
         snapshot_data::SnapshotDir,
         state_machine::{Report, is_damaged},
         types::{
@@ -90,7 +91,7 @@ pub(super) async fn send(
                     "the snapshot is damaged, and is not sent: {e}"
                 );
                 let why = format!("the snapshot of node {} is damaged: {e}", client.me().node_id);
-                client.transfers(group).failed(to.node_id, why, true);
+                client.transfers(group).failed(to.node_id, why, CopyFailure::SenderDamaged);
                 return Err(Unreachable::from_string(e).into());
             }
             let source = TypeConfig::err_from_error(&e);

@@ -192,6 +192,7 @@ impl<'a> Controller<'a> {
             nodes: node_loads(&members, &survey, &self.silences),
             groups: group_loads(group_count, &map, &survey),
             obstacles: [self.setbacks.recent(began), cluster.unrelieved_disks(&moves)].concat(),
+            abandoned: self.setbacks.abandoned(began),
             moves,
             map: Some(map),
         };
@@ -315,7 +316,12 @@ impl<'a> Controller<'a> {
     }
 
     /// Cancels a group's move if it is outdated or has failed. Returns whether it did.
-    fn cancel(&mut self, placed: &mut PlacedGroup, nodes: &BTreeMap<NodeId, Node>) -> bool {
+    fn cancel(
+        &mut self,
+        placed: &mut PlacedGroup,
+        nodes: &BTreeMap<NodeId, Node>,
+        survey: &Survey,
+    ) -> bool {
         let Some(step) = placed.moving.filter(|step| !step.cancelled) else { return false };
         let group = placed.group;
         let failure = match nodes.get(&step.to) {
@@ -325,7 +331,8 @@ impl<'a> Controller<'a> {
         if let Some(why) = failure {
             tracing::warn!(group, from = step.from, to = step.to, "a move is given up: {why}");
             if step.to != 0 {
-                self.setbacks.note(group, step.to, &why, runtime::now());
+                let copy = survey.copy(group, step.to);
+                self.setbacks.note(group, step.to, &why, copy, runtime::now());
             }
         } else if !self.is_outdated(placed, step, nodes) {
             return false;
@@ -345,7 +352,7 @@ impl<'a> Controller<'a> {
         let groups = map.group_count();
         for placed in &mut map.groups {
             // Nothing may follow from a cancellation until it is stored.
-            if self.cancel(placed, nodes) {
+            if self.cancel(placed, nodes, survey) {
                 continue;
             }
             match steps::next(placed, groups, survey) {

@@ -95,7 +95,7 @@ pub(super) fn make_way(
         running.cancelled = gives_way || (is_stuck && hides_repair);
         // Otherwise the repair might choose the same target.
         if let Some(why) = stuck.filter(|_| running.cancelled && running.to != 0) {
-            setbacks.note(*group, running.to, why, now);
+            setbacks.note(*group, running.to, why, None, now);
         }
     }
 }

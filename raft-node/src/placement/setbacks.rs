@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_proto::admin::v1::PlacementMap;
+use quorate_proto::{
+    admin::v1::{AbandonedMove, PlacementMap},
+    raft::v1::CopyReport,
+};
 
 use super::plan::FailedTarget;
 use crate::{backoff::Backoff, member::NodeId, runtime::Instant};
@@ -18,6 +21,7 @@ const REMEMBER_FOR: Duration = Duration::from_secs(600);
 struct Setback {
     failures: u32,
     retry_at: Instant,
+    sender_damaged: bool,
     /// For people.
     text: String,
 }
@@ -27,11 +31,21 @@ struct Setback {
 pub(super) struct Setbacks(BTreeMap<(u32, NodeId), Setback>);
 
 impl Setbacks {
-    pub fn note(&mut self, group: u32, to: NodeId, why: &str, now: Instant) {
+    /// `copy` is the leader's report of the snapshot, if that may be the cause.
+    pub fn note(
+        &mut self,
+        group: u32,
+        to: NodeId,
+        why: &str,
+        copy: Option<&CopyReport>,
+        now: Instant,
+    ) {
         let before = self.failures(group, to);
         let pause = BACKOFF.doubled(before);
         let text = format!("the move of group {group} to node {to} was given up: {why}");
-        self.0.insert((group, to), Setback { failures: before + 1, retry_at: now + pause, text });
+        let sender_damaged = copy.is_some_and(CopyReport::failed_by_damage);
+        let setback = Setback { failures: before + 1, retry_at: now + pause, sender_damaged, text };
+        self.0.insert((group, to), setback);
     }
 
     /// Forgets old failures, and those of targets that have got their replica after all.
@@ -57,9 +71,53 @@ impl Setbacks {
         targets.collect()
     }
 
+    /// The moves whose pause lasts.
+    pub fn abandoned(&self, now: Instant) -> Vec<AbandonedMove> {
+        let recent = self.0.iter().filter(|(_, setback)| now < setback.retry_at);
+        let moves = recent.map(|(&(group, to), setback)| AbandonedMove {
+            group,
+            to,
+            sender_damaged: setback.sender_damaged,
+        });
+        moves.collect()
+    }
+
     /// Describes the moves whose pause lasts.
     pub fn recent(&self, now: Instant) -> Vec<String> {
         let recent = self.0.values().filter(|setback| now < setback.retry_at);
         recent.map(|setback| setback.text.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::admin::v1::GetPlacementResponse;
+
+    use super::*;
+    use crate::raft::catching_up::{CatchingUp, CopyFailure};
+
+    #[tokio::test(start_paused = true)]
+    async fn damage_at_the_sender_is_reported_whatever_the_message_says() {
+        let table = [
+            (CopyFailure::SenderDamaged, "a wrong checksum", true),
+            (CopyFailure::Refused, "the receiver's disk is damaged", false),
+        ];
+        for (kind, why, expected) in table {
+            let transfers = CatchingUp::default();
+            let _sending = transfers.begin(4, 100);
+            transfers.failed(4, why.to_owned(), kind);
+            let now = crate::runtime::now();
+            let mut setbacks = Setbacks::default();
+            setbacks.note(1, 4, why, transfers.reports(1).first(), now);
+            let mut response = GetPlacementResponse {
+                obstacles: setbacks.recent(now),
+                abandoned: setbacks.abandoned(now),
+                ..GetPlacementResponse::default()
+            };
+            assert_eq!(response.failed_by_damage(1, 4), expected, "{why}");
+            assert!(!response.failed_by_damage(1, 5));
+            response.abandoned.clear();
+            assert_eq!(response.failed_by_damage(1, 4), !expected, "0.9.0 sends only the text");
+        }
     }
 }

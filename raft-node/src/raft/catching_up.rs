@@ -25,6 +25,15 @@ const STILL: Duration = Duration::from_secs(5);
 /// How long the failure of a transfer is reported.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(5);
 
+/// The kind of a transfer's failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyFailure {
+    /// Repeating the transfer is likely to help.
+    Transient,
+    Refused,
+    SenderDamaged,
+}
+
 #[derive(Debug, Default)]
 struct Transfer {
     index: u64,
@@ -33,6 +42,8 @@ struct Transfer {
     /// When and why the last attempt failed.
     failure: Option<(Instant, String)>,
     refusals: u32,
+    /// The cause of the last refusal.
+    sender_damaged: bool,
     due_percent: u32,
 }
 
@@ -66,11 +77,14 @@ impl CatchingUp {
         TransferGuard { of: self.clone(), to }
     }
 
-    /// Notes why the transfer to `to` has failed. It `is_refusal` if repeating it may not help.
-    pub fn failed(&self, to: NodeId, why: String, is_refusal: bool) {
+    /// Notes why the transfer to `to` has failed.
+    pub fn failed(&self, to: NodeId, why: String, kind: CopyFailure) {
         if let Some(transfer) = self.transfers.lock().get_mut(&to) {
             transfer.failure = Some((runtime::now(), why));
-            transfer.refusals += u32::from(is_refusal);
+            if kind != CopyFailure::Transient {
+                transfer.refusals += 1;
+                transfer.sender_damaged = kind == CopyFailure::SenderDamaged;
+            }
         }
     }
 
@@ -94,6 +108,7 @@ impl CatchingUp {
                 to: *to,
                 failure: failure.map(|(_, why)| why).unwrap_or_default(),
                 refusals: transfer.refusals,
+                sender_damaged: Some(transfer.sender_damaged),
                 due_percent: transfer.due_percent,
             }
         });

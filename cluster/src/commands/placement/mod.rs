@@ -105,15 +105,13 @@ pub(super) async fn move_replica(
         begun.is_none() || now.map.as_ref().and_then(identity) != begun
     };
     let ended = wait(&first, args.catch_up_timeout, output, has_ended).await?;
-    let map = ended.map.unwrap_or_default();
+    let map = ended.map.clone().unwrap_or_default();
     let voters: Vec<u64> =
         map.group(group).into_iter().flat_map(|placed| placed.voters()).collect();
     let now = format!("group {group} is on nodes {}", list(&voters));
     if let Some(to) = args.to.filter(|to| !voters.contains(to)) {
         ended.obstacles.iter().for_each(|obstacle| output.remark(obstacle));
-        let is_about_damage =
-            |why: &String| why.contains(&format!("group {group} ")) && why.contains("is damaged");
-        if ended.obstacles.iter().any(is_about_damage) {
+        if ended.failed_by_damage(group, to) {
             return Err(Failure::refused(format!("the move was cancelled; {now}")).advise(
                 "the sender repairs itself; repeat the move when quorate status shows no unrepaired damage",
             ));

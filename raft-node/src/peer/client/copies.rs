@@ -3,7 +3,10 @@
 use quorate_proto::raft::v1::{CopyReport, peer_error::Kind};
 
 use super::{CallError, PeerClient};
-use crate::{member::NodeId, raft::catching_up::CatchingUp};
+use crate::{
+    member::NodeId,
+    raft::catching_up::{CatchingUp, CopyFailure},
+};
 
 impl PeerClient {
     /// The snapshot transfers of a group.
@@ -13,15 +16,16 @@ impl PeerClient {
 
     /// Notes why a snapshot has not arrived.
     pub(in crate::peer) fn copy_failed(&self, group: u32, to: NodeId, error: &CallError) {
-        let is_transient = matches!(
-            error,
+        let kind = match error {
             CallError::Transport(_)
-                | CallError::Remote {
-                    kind: Kind::HelloFirst | Kind::Superseded | Kind::Unavailable,
-                    ..
-                }
-        );
-        self.transfers(group).failed(to, error.to_string(), !is_transient);
+            | CallError::Remote {
+                kind: Kind::HelloFirst | Kind::Superseded | Kind::Unavailable,
+                ..
+            } => CopyFailure::Transient,
+            CallError::Remote { kind: Kind::SourceDamaged, .. } => CopyFailure::SenderDamaged,
+            _ => CopyFailure::Refused,
+        };
+        self.transfers(group).failed(to, error.to_string(), kind);
     }
 
     /// The transfers of all groups that are in progress, or have just ended.
