@@ -8,7 +8,8 @@ pub const AUDIT_LOG: &str = "_quorate/audit";
 /// The part of a name that selects the group: the text between the first `{` and the next `}`
 /// unless it is empty, else the whole name. Logs with the same `{tag}` share a group, so one atomic
 /// append can write to all of them.
-fn routing_key(name: &str) -> &str {
+#[must_use]
+pub fn routing_key(name: &str) -> &str {
     name.split_once('{')
         .and_then(|(_, rest)| rest.split_once('}'))
         .map(|(tag, _)| tag)

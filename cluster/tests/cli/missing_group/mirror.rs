@@ -1,9 +1,13 @@
 //! A group of either site of a mirror.
 
+use quorate_client::{AppendOptions, AppendPart, Batch, Consistency, ErrorKind};
 use serde_json::json;
 
 use super::{apart, append, fails_with, lose_group, with_logs};
-use crate::{cluster::text, sites::Site};
+use crate::{
+    cluster::text,
+    sites::{Site, block_on},
+};
 
 #[track_caller]
 fn await_copy(copy: &Site, log: &str, records: &str) {
@@ -65,7 +69,7 @@ fn only_the_groups_that_get_logs_from_a_missing_group_grow_old() {
 }
 
 #[test]
-fn the_other_groups_of_a_copy_get_records_but_no_cursors_and_confirm_nothing() {
+fn the_other_groups_of_a_copy_get_records_and_untied_cursors_but_confirm_nothing() {
     let source = Site::with_groups(1);
     let mut copy = Site::of(apart(), "");
     copy.mirror("dr", &source, "*").stop();
@@ -74,10 +78,39 @@ fn the_other_groups_of_a_copy_get_records_but_no_cursors_and_confirm_nothing() {
     lose_group(&mut copy.cluster);
     append(&source, "yonder", "result");
     append(&source, "here", "job");
+    source.ok(&["cursor", "move", "here", "reader", "--to", "end"]);
+    let has_cursor = |name: &str| {
+        let found = block_on(async {
+            copy.client().cursor_with("here", name, &Consistency::eventual()).await
+        });
+        match found {
+            Ok(_) => true,
+            Err(error)
+                if matches!(error.kind(), ErrorKind::CursorNotFound | ErrorKind::LogNotFound) =>
+            {
+                false
+            }
+            Err(error) => panic!("{error}"),
+        }
+    };
+    await_copy(&copy, "here", "job\n");
+    copy.wait("the cursor of a log without ties", |_| has_cursor("reader"));
+    let describe = ["log", "describe", "here", "--consistency", "eventual"];
+    assert_ne!(copy.json(&describe)["partial"], true);
+    let fresh = ["read", "here", "--consistency", "linearizable", "--timeout", "2s"];
+    copy.wait("a proof of age", |c| c.quorate(&fresh).status.success());
+
+    let parts = ["here", "yonder"].map(|log| AppendPart {
+        log: log.to_owned(),
+        batch: Batch::of(["tied"]).unwrap(),
+        options: AppendOptions::default(),
+    });
+    block_on(async { source.client().append_multi(parts.into()).await }).unwrap();
     source.ok(&["cursor", "move", "here", "worker", "--to", "end"]);
     append(&source, "here", "next");
-    await_copy(&copy, "here", "job\nnext\n");
-    let describe = ["log", "describe", "here", "--consistency", "eventual"];
+    await_copy(&copy, "here", "job\ntied\nnext\n");
+    await_cause(&copy, "which atomic steps or dead letters tie to");
+    assert!(!has_cursor("worker"));
     copy.wait("the mark", |c| c.json(&describe)["partial"] == json!(true));
     await_cause(&copy, "no majority in group 2");
     let unconfirmed = || source.json(&["mirror", "status"])["links"][0]["unconfirmed_ms"].is_u64();
@@ -95,7 +128,7 @@ fn the_other_groups_of_a_copy_get_records_but_no_cursors_and_confirm_nothing() {
     append(&source, "spare", "the source still writes");
 
     copy.cluster.start_node(4);
-    await_copy(&copy, "yonder", "result\n");
+    await_copy(&copy, "yonder", "result\ntied\n");
     copy.wait("a whole copy", |c| c.json(&describe)["partial"] != json!(true) && !unconfirmed());
     assert!(copy.ok(&["cursor", "list", "here", "--timeout", "60s"]).contains("worker"));
 }

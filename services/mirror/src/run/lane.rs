@@ -49,7 +49,8 @@ impl Run<'_> {
         let packer = Packer::new(self.target.layout, known);
         let writer = Writer::new(self.target, &self.runs, group);
         let late_cursors = Vec::new();
-        let omitted = Omissions::default();
+        // This is the only sign of a format level that records ties.
+        let omitted = Omissions::new(self.source.rows.iter().all(|row| row.keeps_ages));
         let mut lane = Lane {
             run: self,
             group,
@@ -144,7 +145,7 @@ impl Lane<'_> {
         };
         let restriction = Restriction::find(source, self.group, refusal).await?;
         let (logs, _) = source.list_group(self.group, &restriction.patterns).await?;
-        self.omitted = Omissions { logs: true, cursors: true };
+        self.omitted = Omissions::of_unfinished_cuts();
         self.restriction = Some(restriction);
         Ok(logs)
     }
@@ -260,9 +261,10 @@ impl Lane<'_> {
         for log in &response.unreadable {
             requests.extend(self.packer.interrupt(&log.name));
         }
+        let layout = self.run.target.layout;
         let missing = &self.run.target.missing_groups;
         let Some(end) = response.end else {
-            self.omitted.filter(missing, &mut [&mut requests]);
+            self.omitted.filter(layout, missing, &mut [&mut requests]);
             self.writer.send(requests, 0).await?;
             self.run.mirror.observe(sent);
             self.update(|lane| {
@@ -275,7 +277,7 @@ impl Lane<'_> {
         };
         let [records, mut with_cursors] = self.packer.finish();
         requests.extend(records);
-        self.omitted.filter(missing, &mut [&mut requests, &mut with_cursors]);
+        self.omitted.filter(layout, missing, &mut [&mut requests, &mut with_cursors]);
         if self.run.mirror.faults.has("cursors_travel_separately") {
             requests.append(&mut with_cursors);
             requests = self.delay_cursors(requests);
@@ -293,16 +295,17 @@ impl Lane<'_> {
         }
         let copied = Some(Copied {
             requested,
-            age_ms: end.age_ms.filter(|_| !self.omitted.cursors),
+            age_ms: end.age_ms.filter(|_| self.omitted.cursors.is_none()),
             epoch_floor: end.epoch_floor,
             confirm: end.confirm.filter(|_| !self.omitted.logs),
         });
         let behind_records = (!self.omitted.logs).then_some(0);
+        let held_cursors = self.omitted.cursors.clone();
         // The run has a part only in the available groups.
         let indexes = self.run.runs.keys().map(|group| indexes[*group as usize]);
         self.run.advance(indexes, |progress| {
             progress.lanes[self.group as usize] =
-                LaneProgress { copied, behind_records, problem: None };
+                LaneProgress { copied, behind_records, held_cursors, problem: None };
         });
         Ok(())
     }
@@ -313,7 +316,7 @@ impl Lane<'_> {
         let Some(UnreadableLog { name, offset }) = logs.first() else {
             return self.damage_reported.map_or(Ok(()), |_| Err(Error::DamageEnded));
         };
-        self.omitted = Omissions { logs: true, cursors: true };
+        self.omitted = Omissions::of_unfinished_cuts();
         if self.damage_reported.is_none_or(|at| at.elapsed() >= REPORT_DAMAGE_EVERY) {
             self.damage_reported = Some(Instant::now());
             self.report(&Error::State(format!(

@@ -13,6 +13,7 @@ mod past;
 mod problem;
 mod prover;
 mod restriction;
+mod ties;
 mod writer;
 
 use std::{
@@ -82,6 +83,8 @@ struct Progress {
 struct LaneProgress {
     copied: Option<Copied>,
     behind_records: Option<u64>,
+    /// Which cursors wait for a missing group of the target, and why.
+    held_cursors: Option<String>,
     /// Since when the lane has been failing, and its last error.
     problem: Option<(Instant, String)>,
 }
@@ -254,7 +257,8 @@ impl<'a> Run<'a> {
     fn problem(&self, progress: &Progress) -> Option<Problem> {
         let of_source = progress.problem().map(|(_, problem)| problem);
         let missing = &self.target.missing_groups;
-        of_source.or_else(|| (!missing.is_empty()).then(|| Problem::of_copy(missing)))
+        let held = progress.lanes.iter().find_map(|lane| lane.held_cursors.as_deref());
+        of_source.or_else(|| (!missing.is_empty()).then(|| Problem::of_copy(missing, held)))
     }
 
     /// Raises the target's entries in one step with the change that depends on them.

@@ -22,8 +22,12 @@ impl Problem {
         Self { cause: RunnerCause::SourceGroups, groups, text }
     }
 
-    pub fn of_copy(missing: &[u32]) -> Self {
-        let text = format!("{} of the copy: no majority; the rest is copied", name_groups(missing));
+    pub fn of_copy(missing: &[u32], held_cursors: Option<&str>) -> Self {
+        let except = held_cursors.map(|held| format!(", except for {held}")).unwrap_or_default();
+        let text = format!(
+            "{} of the copy: no majority; the rest is copied{except}",
+            name_groups(missing)
+        );
         Self { cause: RunnerCause::CopyGroups, groups: missing.to_vec(), text }
     }
 
