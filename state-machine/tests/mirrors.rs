@@ -401,6 +401,61 @@ fn only_replicate_changes_links_and_only_writers_record_progress() {
     );
 }
 
+#[test]
+fn a_principal_with_some_patterns_runs_a_link_but_displaces_nobody() {
+    let mut group = group();
+    let key = LinkKey { patterns: vec!["a".into(), "b".into()], ..key("dr", "*") };
+    let change = |change| Command::from(ChangeLink { key: key.clone(), change });
+    group.run(change(create(Role::Copy, 0))).unwrap();
+    let who = |name: &str| PrincipalName::new(name).unwrap();
+    let principals = [
+        ("root", Action::Admin, "*"),
+        ("narrow", Action::Replicate, "a"),
+        ("stranger", Action::Replicate, "c"),
+    ];
+    let changes = principals.map(|(name, action, logs)| {
+        let rule =
+            Rule { actions: [action].into_iter().collect(), logs: Logs::parse(logs).unwrap() };
+        (who(name), Some(Principal { rules: vec![rule], ..Principal::default() }))
+    });
+    group.ok(AccessChange {
+        expected: AccessRevision(0),
+        revision: None,
+        enforced: true,
+        node_secret: [1; 32],
+        changes: changes.into(),
+        audit: None,
+    });
+    let may = |group: &mut Group, name: &str, command: Command| match group
+        .run(Command::As { principal: who(name), command: Box::new(command) })
+    {
+        Ok(_) => true,
+        Err(Refused::NotAllowed { .. }) => false,
+        Err(other) => panic!("{other}"),
+    };
+    let run = |group: &Group| group.state.reader().unwrap().links().unwrap()[0].run;
+    let may_write = |group: &mut Group, log: &str| {
+        let update = LogUpdate { name: LogName::new(log).unwrap(), ..update(source(), &[]) };
+        let request = Runner { run: run(group), sequence: 0 }.next(update);
+        may(group, "narrow", request.into())
+    };
+    let start = || change(LinkChange::StartRun);
+    assert!(!may(&mut group, "narrow", start()), "nodes of 0.9.0 would refuse it");
+
+    group.ok(RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() });
+    assert!(!may(&mut group, "stranger", start()));
+    assert!(may(&mut group, "narrow", start()), "the link has had no runner");
+    assert!(may(&mut group, "narrow", start()), "it replaces its own run");
+    assert!(!may_write(&mut group, "b") && may_write(&mut group, "a"));
+    assert!(!may(&mut group, "narrow", change(LinkChange::Promote { term: 2 })));
+
+    assert!(may(&mut group, "root", start()));
+    let diverge = change(LinkChange::Diverge { run: run(&group) });
+    assert!(!may(&mut group, "narrow", start()));
+    assert!(!may(&mut group, "narrow", diverge));
+    assert!(!may_write(&mut group, "a"));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 

@@ -156,6 +156,7 @@ fn status(
         awaits_copy: view.awaited_copy(&link.key)?.is_some_and(|due| due <= wall),
         skipped_ago_ms: view.last_skip(&link.key)?.map(|moment| view.age_at(moment, wall)),
         partial_topics: partial_topics(group, view, link)?,
+        refused_patterns: Vec::new(),
     })
 }
 
@@ -289,6 +290,22 @@ pub(super) async fn change(
     Ok(wire::ChangeLinkResponse { link, log_index: outcome.at.index.0, follows_forks, history })
 }
 
+/// The patterns on which the caller lacks `replicate`.
+fn refused_patterns(
+    context: &Context,
+    caller: &Caller,
+    patterns: &[impl AsRef<str>],
+) -> Result<Vec<String>, ApiError> {
+    let mut refused = Vec::new();
+    for pattern in patterns {
+        let pattern = pattern.as_ref();
+        if !context.access.may(context, caller, Action::Replicate, Some(pattern))? {
+            refused.push(pattern.to_owned());
+        }
+    }
+    Ok(refused)
+}
+
 pub(super) async fn list(
     context: &Context,
     caller: Caller,
@@ -318,16 +335,11 @@ pub(super) async fn list(
             rows.push(status(context, id, &view, &link)?);
         }
     }
-    let may = |action, log: Option<&str>| context.access.may(context, &caller, action, log);
-    let (observes, mut links) = (may(Action::Observe, None)?, Vec::new());
-    for link in rows {
-        let mut allowed = 0;
-        for pattern in &link.patterns {
-            allowed += usize::from(observes || may(Action::Replicate, Some(pattern))?);
-        }
-        // A runner can read a part of a source, but writes to a copy for the whole link.
-        let needed = if link.role() == LinkRole::Source { 1 } else { link.patterns.len() };
-        if allowed >= needed {
+    let observes = context.access.may(context, &caller, Action::Observe, None)?;
+    let mut links = Vec::new();
+    for mut link in rows {
+        link.refused_patterns = refused_patterns(context, &caller, &link.patterns)?;
+        if observes || link.refused_patterns.len() < link.patterns.len() {
             links.push(link);
         }
     }
@@ -389,6 +401,7 @@ pub(super) async fn prove(
     _: Deadline,
 ) -> Result<wire::ProveResponse, ApiError> {
     let (key, report) = (key(request.link.as_ref())?, request.runner.map(report).transpose()?);
+    let is_restricted = !refused_patterns(context, &caller, &key.patterns)?.is_empty();
     let round = (&request.ticket[..], Duration::from_millis(request.source_age_ms));
     let mut links = Vec::new();
     for group in context.replicas.local_groups() {
@@ -408,7 +421,11 @@ pub(super) async fn prove(
         // Only a copy has a run, and each generation has runs of its own.
         let is_current =
             |of: &&wire::ProvenGroup| of.group == group.id.0 && of.run == link.run && of.run > 0;
-        if let Some(proven) = request.groups.iter().find(is_current) {
+        let may_report = match caller.name() {
+            Some(name) if is_restricted => view.is_runner(&key, name)?,
+            _ => true,
+        };
+        if may_report && let Some(proven) = request.groups.iter().find(is_current) {
             let (copy, applied) =
                 ((group.id, link.generation), view.applied().unwrap_or_default().index);
             context.origins.prove(copy, round, LogIndex(proven.log_index), applied);
@@ -436,6 +453,10 @@ impl Needs for wire::ChangeLinkRequest {
             needs.push((Action::Operate, None));
         }
     }
+
+    fn any_suffices(&self) -> bool {
+        matches!(self.change, Some(Change::StartRun(_) | Change::Diverged(_)))
+    }
 }
 
 /// The answer leaves out the links that the caller may not see.
@@ -456,6 +477,11 @@ impl Needs for wire::ListForksRequest {
 impl Needs for wire::ProveRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         replicate(self.link.as_ref(), needs);
+    }
+
+    /// A ticket, or a report to the source, vouches for all of the link's logs.
+    fn any_suffices(&self) -> bool {
+        self.ticket.is_empty() && !self.groups.is_empty()
     }
 }
 

@@ -152,9 +152,10 @@ pub async fn delete(site: &Client, name: &str, copies: Copies) -> Result<Deleted
     Ok(deleted)
 }
 
-/// Fails if the site may have the link, but hides it from the caller. `known` is the link as the
+/// Fails if the site may have the link, but the caller can't delete it. `known` is the link as the
 /// other site has it.
 async fn refuse_hidden(site: &Site, known: Option<&LinkStatus>) -> Result<()> {
+    site.check_permissions()?;
     if !site.rows.is_empty() || site.client.who_am_i().await.is_ok_and(|me| me.administrator) {
         return Ok(());
     }

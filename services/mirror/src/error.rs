@@ -34,9 +34,9 @@ pub enum Error {
     /// A run has left out a group that it could write to again.
     #[error("a group of the copy is available again")]
     GroupReturned,
-    /// A run has left out logs that it may read again.
-    #[error("the source allows all of the link's logs again")]
-    PermissionReturned,
+    /// A run may copy other logs than when it began.
+    #[error("the permissions for the link's logs have changed")]
+    PermissionChanged,
     /// A run has left out logs whose lost records were repaired or given up since.
     #[error("the source can read all of the link's logs again")]
     DamageEnded,

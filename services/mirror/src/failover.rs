@@ -91,6 +91,7 @@ impl Mirror {
         let opened = |row: &LinkStatus| !is_copy(row) && row.term == term + 1;
         let resumed = old.rows.iter().any(|row| is_sealed(row, term));
         let (began, epoch_floor) = if old.feeds(&new) {
+            new.check_permissions()?;
             // The limits may have been set at the source alone.
             let limits = limits_of(&old.rows[0]);
             new.change(Change::SetLimits(limits), |row| limits_of(row) != limits).await?;

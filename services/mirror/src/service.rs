@@ -7,6 +7,7 @@ use futures::{
     future::{Either, select},
 };
 use quorate_client::{Backoff, ErrorKind};
+use quorate_proto::admin::v1::RunnerCause;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -33,7 +34,7 @@ struct Service<'a> {
     backoff: Backoff,
     /// The topics that have outgrown the link. Each run is preceded by an attempt to extend it.
     grown: BTreeSet<String>,
-    /// Since when the active runner has been failing to read a source that answers this one.
+    /// Since when the active runner has had a problem that this one doesn't have.
     active_failing_since: Option<Instant>,
 }
 
@@ -85,7 +86,7 @@ impl Mirror {
                 error,
                 Error::Superseded
                     | Error::GroupReturned
-                    | Error::PermissionReturned
+                    | Error::PermissionChanged
                     | Error::DamageEnded
                     | Error::TopicsGrew(_)
                     | Error::Split
@@ -94,7 +95,7 @@ impl Mirror {
             match error {
                 Error::Superseded
                 | Error::GroupReturned
-                | Error::PermissionReturned
+                | Error::PermissionChanged
                 | Error::DamageEnded => {}
                 Error::TopicsGrew(topics) => {
                     service.grown.extend(topics);
@@ -223,15 +224,16 @@ impl Service<'_> {
         }
         // This may take seconds, so it precedes the check for another runner.
         target.leave_out_missing().await?;
+        let may_write_all = target.refused_patterns().is_empty();
         let links = status(&target.client).await?.links;
         let heard = links.into_iter().find(|link| link.name == mirror.name).and_then(|l| l.runner);
         match heard.filter(|other| Duration::from_millis(other.silent_ms) < mirror.timing.takeover)
         {
             Some(active) => {
                 let source = if reversed { &here } else { &other };
-                if active.failing_source_groups().is_some()
-                    && source.client.list_links(true).await.is_ok()
-                {
+                let may_do_better = active.failing_source_groups().is_some()
+                    || may_write_all && active.cause() == RunnerCause::CopyPermission;
+                if may_do_better && source.client.list_links(true).await.is_ok() {
                     let since = failing_since.unwrap_or_else(Instant::now);
                     if since.elapsed() >= mirror.timing.takeover {
                         return Ok(Some((here, other, reversed)));

@@ -1,6 +1,6 @@
 //! One cluster's rows of a link, and what they allow.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all, try_join_all};
@@ -192,6 +192,25 @@ impl Site {
             patterns: patterns.to_vec(),
             splits: self.layout.splits(),
         }
+    }
+
+    /// The link's patterns on which the caller lacks `replicate` here. Nodes before 0.10.0 name none.
+    pub fn refused_patterns(&self) -> Vec<String> {
+        let refused: BTreeSet<_> = self.rows.iter().flat_map(|row| &row.refused_patterns).collect();
+        refused.into_iter().cloned().collect()
+    }
+
+    /// Fails with the missing permissions, unless the caller may replicate the whole link here.
+    pub fn check_permissions(&self) -> Result<()> {
+        let refused = self.refused_patterns();
+        if refused.is_empty() {
+            return Ok(());
+        }
+        Err(Error::State(format!(
+            "nothing was changed: at {}, the caller lacks `replicate` on {}",
+            self.address(),
+            refused.join(", ")
+        )))
     }
 
     /// The highest term of any group.

@@ -23,6 +23,8 @@ pub(crate) struct Permission<'a> {
     progress: Vec<&'a str>,
     /// An action that is also sufficient on the same logs, from a level on.
     instead: Option<(Action, FormatLevel)>,
+    /// The level from which any one of the needs is sufficient.
+    any_since: Option<FormatLevel>,
     /// Nodes propose the command themselves, without a principal.
     by_nodes: bool,
     /// The level from which the command may name the audit log. Reading may from [`FormatLevel::SEALS`] on.
@@ -32,7 +34,14 @@ pub(crate) struct Permission<'a> {
 impl<'a> Permission<'a> {
     pub(crate) fn all(needs: impl IntoIterator<Item = Need<'a>>) -> Self {
         let (needs, progress) = (needs.into_iter().collect(), Vec::new());
-        Self { needs, progress, instead: None, by_nodes: false, audit_log_since: None }
+        Self {
+            needs,
+            progress,
+            instead: None,
+            any_since: None,
+            by_nodes: false,
+            audit_log_since: None,
+        }
     }
 
     /// Adds what working with these cursors needs: `read`, or for a writer's progress `append`.
@@ -58,6 +67,10 @@ impl<'a> Permission<'a> {
         Self { instead: Some((action, level)), ..self }
     }
 
+    pub(crate) fn or_any_since(self, level: FormatLevel) -> Self {
+        Self { any_since: Some(level), ..self }
+    }
+
     /// The logs that the command names.
     pub(crate) fn logs(self) -> impl Iterator<Item = &'a str> {
         self.needs.into_iter().filter_map(|(_, log)| log).chain(self.progress)
@@ -81,9 +94,10 @@ pub(crate) fn authorize<V: View>(
         return Ok(None);
     }
     let principal = command.principal();
-    let Permission { mut needs, progress, instead, by_nodes, audit_log_since } =
+    let Permission { mut needs, progress, instead, any_since, by_nodes, audit_log_since } =
         command.permission();
     let instead = instead.filter(|(_, level)| session.has(*level)).map(|(action, _)| action);
+    let any_suffices = any_since.is_some_and(|level| session.has(level));
     let action = if session.has(FormatLevel::MIRRORS) { Action::Append } else { Action::Read };
     needs.extend(progress.into_iter().map(|log| (action, Some(log))));
     assert!(!needs.is_empty(), "every command needs a permission");
@@ -99,9 +113,11 @@ pub(crate) fn authorize<V: View>(
         Some(name) => {
             let principal = session.principal(name)?;
             let may = |action, log| principal.is_some_and(|p| p.may(action, log));
-            needs.iter().find(|(action, log)| {
+            let has_enough = any_suffices && needs.iter().any(|(action, log)| may(*action, *log));
+            let lacking = needs.iter().find(|(action, log)| {
                 !may(*action, *log) && !instead.is_some_and(|action| may(action, *log))
-            })
+            });
+            lacking.filter(|_| !has_enough)
         }
     };
     if let Some(need) = forbidden {

@@ -83,6 +83,13 @@ pub enum LinkChange {
     },
 }
 
+impl LinkChange {
+    /// Whether it only begins or ends a run, so that [`super::runner`] decides who may make it.
+    pub(super) fn is_of_runner(self) -> bool {
+        matches!(self, Self::StartRun | Self::Diverge { .. })
+    }
+}
+
 impl ChangeLink {
     /// Whether it needs [`FormatLevel::SAFEGUARDS`].
     #[must_use]
@@ -187,6 +194,9 @@ impl Replicated for ChangeLink {
 
     fn permission(&self) -> Permission<'_> {
         let logs = self.key.patterns.iter().map(|pattern| (Action::Replicate, Some(&**pattern)));
+        if self.change.is_of_runner() {
+            return Permission::all(logs).or_any_since(FormatLevel::SERVICE);
+        }
         // A group has few links, so they are the operator's to hand out.
         let counted = matches!(
             self.change,

@@ -5,6 +5,7 @@
 //!
 //! - `link`: a link and its row; `change`, `commands`: the commands for links and for copies.
 //! - `roles`: creating a link, and changing the writing site.
+//! - `runner`: who may run a link with only some of its permissions.
 //! - `update`: applying a source's changes to copies.
 //! - `reshape`: cutting a copy at a fork, and refilling what it lacks.
 //! - `recovery`: a source that went back in time, a new peer, and an old site that returns late.
@@ -27,6 +28,7 @@ pub(crate) mod notes;
 pub(crate) mod recovery;
 mod reshape;
 mod roles;
+pub(crate) mod runner;
 pub(crate) mod site_local;
 mod update;
 

@@ -63,6 +63,11 @@ pub(super) fn apply<V: View>(
         }
         (None, _) => return refuse("there is no such link here".to_owned()),
     };
+    if change.is_of_runner()
+        && let Some(refused) = super::runner::refusal(session, context, &link)?
+    {
+        return Ok(Done::refused(None, refused));
+    }
     let upstream = others.iter().find(|other| other.role == Role::Copy && overlap(other, key));
     let upstream = upstream.map(|other| other.key.name.as_str());
     let (mut renamed, mut keep) = (Vec::new(), true);
@@ -92,7 +97,10 @@ pub(super) fn apply<V: View>(
             recovery::retire(session, &link);
             keep = false;
         }
-        (LinkChange::StartRun, Role::Copy) => link.run = context.number(),
+        (LinkChange::StartRun, Role::Copy) => {
+            link.run = context.number();
+            super::runner::note(session, context, &link);
+        }
         (LinkChange::Seal { term }, Role::Copy) if term == link.term => {}
         (LinkChange::Open { term, .. }, Role::Source) if term == link.term && !link.forced => {}
         (LinkChange::Promote { term }, Role::Source) if term == link.term && link.forced => {}

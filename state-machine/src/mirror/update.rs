@@ -11,7 +11,6 @@ use super::{
     reshape::{self, Cut},
 };
 use crate::{
-    access::Action,
     apply::{Applied, Context, Done, Session},
     attributes,
     command::{CopiedBatch, LogUpdate, MirrorLogs, SourceLog},
@@ -60,19 +59,15 @@ pub(super) fn apply<V: View>(
     if link.role != Role::Copy || link.run != command.run || link.run == 0 {
         return refuse("this runner was replaced by another, or this site is the source now");
     }
+    if let Some(refused) = super::runner::refusal(session, context, link)? {
+        return Ok(Done::refused(None, refused));
+    }
+    // Copies keep their owners, and are never refused for lack of quota.
     if let Some(name) = context.principal
         && let Some(principal) = session.principal(name)?
+        && principal.quotas.stored_bytes.is_some()
     {
-        // A request uses up a sequence of the whole link, whichever logs it names.
-        let action = Action::Replicate;
-        if let Some(pattern) = link.key.patterns.iter().find(|p| !principal.may(action, Some(p))) {
-            let (principal, log) = (Some(name.to_owned()), Some(pattern.to_string()));
-            return Ok(Done::refused(None, Refused::NotAllowed { principal, action, log }));
-        }
-        // Copies keep their owners, and are never refused for lack of quota.
-        if principal.quotas.stored_bytes.is_some() {
-            return refuse("a principal with a limit on stored bytes can't run a mirror");
-        }
+        return refuse("a principal with a limit on stored bytes can't run a mirror");
     }
     // Deleting the copies is a way out.
     if command.logs.iter().any(|update| update.source.is_some())

@@ -5,7 +5,7 @@ use std::ops::ControlFlow::{Break, Continue};
 use super::Reader;
 use crate::{
     keys,
-    mirror::{Contact, Fork, Link, LinkKey, Moment, Notice, contact, loss, notes},
+    mirror::{Contact, Fork, Link, LinkKey, Moment, Notice, contact, loss, notes, runner},
     types::{LogName, TimestampMs},
     view::{View, ViewError},
 };
@@ -35,6 +35,12 @@ impl<V: View> Reader<V> {
     /// The last contact with the link's mirror that an entry has recorded.
     pub fn contact(&self, link: &LinkKey) -> Result<Option<Contact>, ViewError> {
         contact::decode(self.view.get(&contact::key(link.id))?.as_deref())
+    }
+
+    /// Whether this principal is known to have started the link's last run.
+    pub fn is_runner(&self, link: &LinkKey, principal: &str) -> Result<bool, ViewError> {
+        let last = self.view.get(&runner::key(link.id))?;
+        Ok(last.is_some_and(|last| last[..] == runner::row(principal)[..]))
     }
 
     /// What this copy was told about the other site.

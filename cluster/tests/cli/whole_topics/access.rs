@@ -121,6 +121,41 @@ fn a_runner_copies_the_logs_that_the_source_allows() {
 }
 
 #[test]
+fn a_runner_copies_the_logs_that_the_mirror_allows() {
+    let eu = Site::with_groups(1);
+    let us = secured('a', "--allow replicate:a --allow read:* --allow operate:*");
+    let fill_both = || {
+        for log in ["b", "a"] {
+            assert!(eu.quorate_with(&["append", log, "--create"], b"x").status.success());
+        }
+    };
+    let copied =
+        |log| text(&us.quorate(&["read", log, "--consistency", "eventual"]).stdout).lines().count();
+    let is_partial = || us.json(&words("log describe a --consistency eventual"))["partial"] == true;
+    fill_both();
+    us.ok(&line("create --logs a --logs b", &eu));
+    // From the source's side, the runner uses the mirror's profile, and so acts as `service`.
+    let _runner = eu.run("dr", &us, &[]);
+    us.wait("the allowed log", |_| copied("a") == 1);
+    assert!(copied("b") == 0 && is_partial());
+
+    us.ok(&words("access add service --allow replicate:b"));
+    us.wait("a whole copy", |_| copied("b") == 1 && !is_partial());
+
+    us.ok(&words("access add service --only --allow replicate:a --allow operate:*"));
+    fill_both();
+    us.wait("the allowed log, after a revocation", |_| copied("a") == 2 && is_partial());
+    let cause = "lacks `replicate` on b";
+    us.wait("the cause", |c| text(&c.quorate(&words("mirror status")).stdout).contains(cause));
+    assert_eq!(copied("b"), 1);
+    us.fails(&words("read b --consistency linearizable --timeout 1s"), 1);
+    has(&eu.fails(&line("delete --keep-copies", &us), 1), cause);
+
+    let _administrators_standby = us.run("dr", &eu, &[]);
+    us.wait("the standby's whole copy", |_| copied("b") == 2 && !is_partial());
+}
+
+#[test]
 fn an_archiver_that_may_not_report_names_the_rule() {
     let site = secured('a', "--allow read:t/#");
     site.ok(&words("topic create t --partitions 2"));

@@ -366,7 +366,8 @@ impl Access {
                 p.may(*action, *log) || request.instead().is_some_and(|action| p.may(action, *log))
             })
         };
-        match needs.iter().find(|need| !may(need)) {
+        let has_enough = request.any_suffices() && needs.iter().any(|need| may(&need));
+        match needs.iter().find(|need| !has_enough && !may(need)) {
             Some(need) => Err(not_allowed(name.as_str(), need)),
             None => Ok(Caller {
                 principal: Some(name),

@@ -19,6 +19,11 @@ pub trait Needs: Sync {
         None
     }
 
+    /// Whether any one of the permissions admits the request. Its handler or apply decides the rest.
+    fn any_suffices(&self) -> bool {
+        false
+    }
+
     /// Whether it is recorded in the audit log.
     fn is_audited(&self) -> bool {
         false

@@ -50,7 +50,11 @@ impl Run<'_> {
         let writer = Writer::new(self.target, &self.runs, group);
         let late_cursors = Vec::new();
         // This is the only sign of a format level that records ties.
-        let omitted = Omissions::new(self.source.rows.iter().all(|row| row.keeps_ages));
+        let has_ties = self.source.rows.iter().all(|row| row.keeps_ages);
+        let omitted = match self.refused.is_empty() {
+            true => Omissions::new(has_ties),
+            false => Omissions::of_unfinished_cuts(),
+        };
         let mut lane = Lane {
             run: self,
             group,
@@ -66,7 +70,7 @@ impl Run<'_> {
         loop {
             let error = match lane.open().await {
                 Ok(export) => lane.follow(export).await?,
-                Err(Error::PermissionReturned) => return Err(Error::PermissionReturned),
+                Err(Error::PermissionChanged) => return Err(Error::PermissionChanged),
                 Err(error) => error,
             };
             let has_diverged = error.kind() == Some(ErrorKind::BadPosition);
@@ -136,14 +140,15 @@ impl Lane<'_> {
     /// The group's logs of the link, as far as the runner may read them.
     async fn list(&mut self) -> Result<Vec<LogInfo>> {
         let source = self.run.source;
-        let refusal = match source.list_group(self.group, &source.key().patterns).await {
+        let refusal = match source.list_group(self.group, &self.run.patterns).await {
             // Only a new run sends the cursors that were left out, and clears the marks.
-            Ok(_) if self.restriction.is_some() => return Err(Error::PermissionReturned),
+            Ok(_) if self.restriction.is_some() => return Err(Error::PermissionChanged),
             Ok((logs, _)) => return Ok(logs),
             Err(Error::Client(error)) if error.kind() == ErrorKind::NotAllowed => error,
             Err(error) => return Err(error),
         };
-        let restriction = Restriction::find(source, self.group, refusal).await?;
+        let restriction =
+            Restriction::find(source, self.group, &self.run.patterns, refusal).await?;
         let (logs, _) = source.list_group(self.group, &restriction.patterns).await?;
         self.omitted = Omissions::of_unfinished_cuts();
         self.restriction = Some(restriction);
@@ -162,7 +167,7 @@ impl Lane<'_> {
         }
         let behind = logs.iter().map(|log| self.packer.lacks(log)).sum();
         self.update(|lane| lane.behind_records = Some(behind));
-        let mut patterns = key.patterns.clone();
+        let mut patterns = self.run.patterns.clone();
         let mut known = self.packer.restart();
         if let Some(restriction) = &self.restriction {
             self.report(&restriction.refusal.clone().into());
@@ -255,7 +260,8 @@ impl Lane<'_> {
         if response.end.is_some() {
             self.note_unreadable(&response.unreadable)?;
         }
-        let is_whole = self.restriction.is_none() && self.damage_reported.is_none();
+        let source_serves_all = self.restriction.is_none() && self.damage_reported.is_none();
+        let is_whole = source_serves_all && self.run.refused.is_empty();
         let sent = Observation::Copied { group: self.group, records, bytes, is_whole };
         let mut requests = self.packer.add(response.changes);
         for log in &response.unreadable {
@@ -271,7 +277,7 @@ impl Lane<'_> {
                 let left = lane.behind_records.map(|behind| behind.saturating_sub(records));
                 // A long cut may have more than was counted.
                 lane.behind_records = left.filter(|left| *left > 0 || !self.packer.is_streaming());
-                lane.problem.take_if(|_| is_whole);
+                lane.problem.take_if(|_| source_serves_all);
             });
             return Ok(());
         };
@@ -291,6 +297,10 @@ impl Lane<'_> {
         self.run.mirror.observe(sent);
         let requested = requested.pop_front().expect("only requested cuts are read");
         if !is_whole {
+            self.update(|lane| {
+                lane.behind_records = None;
+                lane.problem.take_if(|_| source_serves_all);
+            });
             return Ok(());
         }
         let copied = Some(Copied {

@@ -56,6 +56,9 @@ pub(crate) struct Run<'a> {
     target: &'a Site,
     runner: &'a str,
     key: LinkKey,
+    /// The link's patterns that the target refuses this runner, and those that it can copy.
+    refused: Vec<String>,
+    patterns: Vec<String>,
     term: u64,
     runs: Runs,
     past: Past,
@@ -169,13 +172,18 @@ impl<'a> Run<'a> {
         target: &'a Site,
         runner: &'a str,
     ) -> Result<Self> {
+        let refused = target.refused_patterns();
+        let patterns = restriction::without(&source.key().patterns, &refused);
+        if patterns.is_empty() {
+            target.check_permissions()?;
+        }
         let answers = target.change(Change::StartRun(StartRun {}), |_| true).await?;
         if answers.iter().flat_map(|answer| &answer.link).any(|row| row.diverged) {
             return Err(Error::Diverged(target.name.clone()));
         }
         let past = Past::new(&answers);
         let runs = runs_in(target, answers)?;
-        if source.rows.iter().any(|row| is_sealed(row, target.term())) {
+        if refused.is_empty() && source.rows.iter().any(|row| is_sealed(row, target.term())) {
             target.notify(LinkNotice::Switching, |_| true).await?;
         }
         let progress = watch::Sender::new(Progress {
@@ -193,6 +201,8 @@ impl<'a> Run<'a> {
             target,
             runner,
             key,
+            refused,
+            patterns,
             term,
             runs,
             past,
@@ -223,7 +233,7 @@ impl<'a> Run<'a> {
 
     async fn copy(&self) -> Result<Infallible> {
         // After StartRun, so no earlier runner can add to this view.
-        let listing = self.target.list().await?;
+        let listing = self.target.list_matching(&self.patterns).await?;
         self.advance(listing.ends.iter().map(|end| end.log_index), |_| {});
         let growth = Growth::new(self, listing.logs.values());
         let mut known: Vec<Vec<KnownLog>> = vec![Vec::new(); self.source.groups as usize];
@@ -245,7 +255,7 @@ impl<'a> Run<'a> {
     async fn await_return(&self, group: u32) -> Result<Infallible> {
         let mut backoff = BACKOFF;
         loop {
-            match self.target.list_group(group, &self.key.patterns).await {
+            match self.target.list_group(group, &self.patterns).await {
                 Ok(_) => return Err(Error::GroupReturned),
                 Err(Error::Client(error)) if error.is_retryable() => back_off(&mut backoff).await,
                 Err(error) => return Err(error),
@@ -256,6 +266,9 @@ impl<'a> Run<'a> {
     /// Why not everything is being copied.
     fn problem(&self, progress: &Progress) -> Option<Problem> {
         let of_source = progress.problem().map(|(_, problem)| problem);
+        if !self.refused.is_empty() {
+            return Some(Problem::of_permission(&self.refused, of_source));
+        }
         let missing = &self.target.missing_groups;
         let held = progress.lanes.iter().find_map(|lane| lane.held_cursors.as_deref());
         of_source.or_else(|| (!missing.is_empty()).then(|| Problem::of_copy(missing, held)))

@@ -111,7 +111,7 @@ impl Run<'_> {
                 }
             }
         }
-        let answers = self.target.probe(&self.key.patterns, probes).await?;
+        let answers = self.target.probe(&self.patterns, probes).await?;
         for ((place, original), answer) in tables.into_iter().zip(answers) {
             // Under another policy, the copy may lack the rows of other keys too.
             let cleanup = |log: &LogInfo| Some(log.table?.limits?.cleanup);

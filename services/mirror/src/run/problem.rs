@@ -31,6 +31,19 @@ impl Problem {
         Self { cause: RunnerCause::CopyGroups, groups: missing.to_vec(), text }
     }
 
+    /// The source's problem keeps the lead, so that any standby that reaches the source takes over.
+    pub fn of_permission(refused: &[String], of_source: Option<Self>) -> Self {
+        let text = format!(
+            "at the mirror, the runner lacks `replicate` on {}, so it can copy only the records of \
+             the other logs",
+            refused.join(", ")
+        );
+        match of_source {
+            Some(first) => Self { text: format!("{}; {text}", first.text), ..first },
+            None => Self { cause: RunnerCause::CopyPermission, groups: Vec::new(), text },
+        }
+    }
+
     pub fn interrupted_switch() -> Self {
         let text = "a switch was interrupted after it sealed the source, so logs have no writing \
                     site: repeat `quorate mirror switch` at this site";

@@ -16,7 +16,7 @@ use quorate_client::copy::{ProveRequest, ProveResponse};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{BACKOFF, Copied, Progress, Run, back_off, feeders::Feeders};
-use crate::{Event, Result, site::Site};
+use crate::{Error, Event, Result, site::Site};
 
 /// How often the target's members are listed.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -90,6 +90,8 @@ impl Run<'_> {
             if target.rows.is_empty() {
                 // The link was deleted, or this node lags.
                 Site::read(&self.target.client, &self.key.name, true).await?.complete()?;
+            } else if target.refused_patterns() != self.refused {
+                return Err(Error::PermissionChanged);
             }
             if target.nodes != nodes {
                 return Ok(target.nodes);

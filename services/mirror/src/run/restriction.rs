@@ -1,4 +1,4 @@
-//! Copying the rest of a link while the source refuses the runner some of its patterns.
+//! Copying the rest of a link while a site refuses the runner some of its patterns.
 //!
 //! Such a cut may have only a part of an atomic step. So it counts as unfinished: its logs are
 //! `partial`, its cursors stay behind, and it proves no age and confirms nothing.
@@ -17,6 +17,7 @@ use crate::{
 /// How often a lane asks for all patterns again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
+/// What the source allows one lane.
 pub(super) struct Restriction {
     /// The patterns that are copied. Never empty.
     pub patterns: Vec<String>,
@@ -27,18 +28,24 @@ pub(super) struct Restriction {
 
 impl Restriction {
     /// Fails with `refusal` if nothing can be copied.
-    pub async fn find(source: &Site, group: u32, refusal: quorate_client::Error) -> Result<Self> {
-        let mut allowed = Vec::new();
+    pub async fn find(
+        source: &Site,
+        group: u32,
+        patterns: &[String],
+        refusal: quorate_client::Error,
+    ) -> Result<Self> {
         let mut refused = Vec::new();
-        for pattern in source.key().patterns {
+        for pattern in patterns {
             let open = Open { group, patterns: vec![pattern.clone()], ..Open::default() };
             match source.client.export(open, Vec::new()).await {
-                Ok(_) => allowed.push(pattern),
-                Err(error) if error.kind() == ErrorKind::NotAllowed => refused.push(pattern),
+                Ok(_) => {}
+                Err(error) if error.kind() == ErrorKind::NotAllowed => {
+                    refused.push(pattern.clone())
+                }
                 Err(error) => return Err(error.into()),
             }
         }
-        allowed.retain(|pattern| is_separable(pattern, &refused));
+        let allowed = without(patterns, &refused);
         if allowed.is_empty() || refused.is_empty() {
             return Err(refusal.into());
         }
@@ -48,6 +55,12 @@ impl Restriction {
     pub fn includes(&self, log: &str) -> bool {
         self.patterns.iter().any(|pattern| patterns::matches(pattern, log))
     }
+}
+
+/// The patterns that can be copied while others are `refused`.
+pub(super) fn without(patterns: &[String], refused: &[String]) -> Vec<String> {
+    let allowed = patterns.iter().filter(|pattern| !refused.contains(pattern));
+    allowed.filter(|pattern| is_separable(pattern, refused)).cloned().collect()
 }
 
 /// An export of a topic reports a known log as deleted if it only has the name of a partition. Such

@@ -1,7 +1,7 @@
 //! The check that a link's runners may copy the logs that an extension adds.
 //!
-//! A runner that may not replicate all of a link's logs can write nothing to a copy. From a source, it
-//! copies the other logs, but without their cursors and without a proven age.
+//! A runner that may not replicate all of a link's logs copies the others, but without their cursors
+//! and without a proven age.
 
 use std::collections::BTreeSet;
 
