@@ -10,6 +10,7 @@ pub mod alarms;
 pub mod cluster;
 mod codec;
 pub mod groups;
+pub mod hints;
 pub mod lineage;
 mod packed;
 pub mod patterns;

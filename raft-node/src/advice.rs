@@ -2,8 +2,11 @@
 //!
 //! A message has plain commands between backticks, and [`qualify`] adds this node's address to
 //! them. An option wins over the environment and the profile, which may select another cluster.
+//! A command that deletes or replaces data is complete from the start: see [`command`].
 
 use std::{path::Path, sync::OnceLock};
+
+pub use quorate_proto::hints::Destructive;
 
 const PROGRAM: &str = "`quorate ";
 
@@ -13,6 +16,12 @@ static ADDRESS: OnceLock<String> = OnceLock::new();
 /// Sets the address at which clients reach this process. Later calls have no effect.
 pub fn install(client_address: &str) {
     ADDRESS.get_or_init(|| word(client_address));
+}
+
+/// A complete command for this node's cluster. `arguments` are quoted for a shell.
+pub fn command(subcommand: Destructive, arguments: &str) -> String {
+    let cluster = ADDRESS.get().map(|address| format!("--endpoints {address} "));
+    format!("quorate {}{} {arguments}", cluster.unwrap_or_default(), subcommand.words())
 }
 
 /// Adds this node's address to each command in `text` that names no cluster.

@@ -219,9 +219,11 @@ impl Joining {
         for (id, member) in self.groups().flat_map(|group| group.members().nodes) {
             for taken in [&member.address.peer, &member.address.client] {
                 if [&address.peer, &address.client].contains(&taken) {
+                    let remove =
+                        advice::command(advice::Destructive::MemberRemove, &id.to_string());
                     return Err(ApiError::invalid(format!(
                         "node {id} of the cluster has the address {taken} already. If this machine was that \
-                         node and has lost its files, run `quorate member remove {id}` as this cluster's \
+                         node and has lost its files, run `{remove}` as this cluster's \
                          administrator, and join again. Otherwise it needs its own (--address, --base-port)"
                     )));
                 }

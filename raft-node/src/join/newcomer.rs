@@ -12,6 +12,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use crate::{
+    advice::{self, Destructive},
     member::{Joined, NodeAddress, NodeId},
     membership::change::{Members, Refusal},
 };
@@ -73,7 +74,8 @@ pub enum NotYet {
     /// Automatic replacement is turned off.
     #[error(
         "node {node} has the name {name:?}, and membership.replace_after_s is 0. If its disk is lost, \
-         replace it with `quorate member replace {node}`; then this node joins"
+         replace it with `{}`; then this node joins",
+        advice::command(Destructive::MemberReplace, &.node.to_string())
     )]
     ByHand { node: NodeId, name: String },
     /// One replacement at a time.

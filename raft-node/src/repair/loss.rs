@@ -11,7 +11,11 @@ use quorate_state_machine::{
 };
 
 use super::{Repair, RepairError};
-use crate::{member::NodeId, raft::state_machine::GroupState};
+use crate::{
+    advice::{Destructive, command},
+    member::NodeId,
+    raft::state_machine::GroupState,
+};
 
 /// Why a batch can't be given up.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -105,23 +109,24 @@ pub(super) fn advice(state: &GroupState, lost: &LogRange) -> Result<String, View
     let view = state.store().view()?;
     let log = view.name_of(lost.log)?.map(|name| view.log(&name)).transpose()?.flatten();
     if log.as_ref().is_some_and(|log| log.mirroring.copy.is_some()) {
+        let delete = command(Destructive::MirrorDelete, "LINK --delete-copies");
         return Ok(format!(
-            "{SEARCH}. Otherwise, while its source has all records, run `quorate mirror delete LINK \
-             --delete-copies`, and create the link again"
+            "{SEARCH}. Otherwise, while its source has all records, run `{delete}`, and create the \
+             link again"
         ));
     }
     let table = log.and_then(|log| log.table);
     let from = lost.offsets.start;
     let before = lost.offsets.end;
     let upgrade = if state.level() < FormatLevel::SERVICE { "finish the upgrade and " } else { "" };
-    let command = format!("quorate log give-up LOG --from {from} --before {before}");
+    let give_up = command(Destructive::LogGiveUp, &format!("LOG --from {from} --before {before}"));
     let remedy = if table.is_some_and(|table| table.may_have_rows_in(&lost.offsets)) {
         format!(
-            "{upgrade}run `{command} --compact`. That keeps this table's rows, but also removes \
+            "{upgrade}run `{give_up} --compact`. That keeps this table's rows, but also removes \
              the earlier records from its log"
         )
     } else {
-        format!("{upgrade}run `{command}`")
+        format!("{upgrade}run `{give_up}`")
     };
     Ok(format!(
         "{SEARCH}. If the log has a mirror, save the records from there. Only if no other copy is \

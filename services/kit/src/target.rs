@@ -6,6 +6,8 @@
 //! for another cluster gets that cluster's [`Target`] first, or has a placeholder:
 //! `quorate --profile FILE --no-env log list`.
 //!
+//! A command that deletes or replaces data is complete from the start: see [`command`].
+//!
 //! A node names only its own address: `quorate --endpoints ADDRESS log list`. The options replace
 //! that, because they have the credentials, and are known to lead there from this machine.
 
@@ -13,6 +15,8 @@ use std::{
     path::Path,
     sync::{LazyLock, OnceLock},
 };
+
+pub use quorate_proto::hints::Destructive;
 
 use crate::{endpoints, options::Global, profile, shell};
 
@@ -43,6 +47,17 @@ pub fn install(target: Target, subcommands: fn() -> Vec<String>) {
 #[must_use]
 pub fn qualify(text: &str) -> String {
     INSTALLED.get().map_or_else(|| text.to_owned(), |installed| installed.target.qualify(text))
+}
+
+/// A complete command for the cluster of this process. `arguments` are quoted for a shell.
+#[must_use]
+pub fn command(subcommand: Destructive, arguments: &str) -> String {
+    render(INSTALLED.get().map(|installed| &installed.target), subcommand, arguments)
+}
+
+fn render(target: Option<&Target>, subcommand: Destructive, arguments: &str) -> String {
+    let options = target.map(|target| format!(" {} --no-env", target.options));
+    format!("{PROGRAM}{}{} {arguments}", subcommand.words(), options.unwrap_or_default())
 }
 
 impl Target {
@@ -185,6 +200,16 @@ mod tests {
             assert_eq!(once, case.replace('@', " --profile /p --no-env"));
             assert_eq!(qualified("--profile /other", &once), once);
         }
+    }
+
+    #[test]
+    fn a_destructive_command_keeps_the_cluster_that_it_was_written_for() {
+        let own = Target::placeholder("OWN");
+        let subcommands = ["log delete".to_owned()];
+        let hint = render(Some(&own), Destructive::LogDelete, "-- -a");
+        assert_eq!(hint, "quorate log delete --profile OWN --no-env -- -a");
+        assert_eq!(hint, own.qualify_among(&subcommands, "quorate log delete -- -a"));
+        assert_eq!(hint, Target::placeholder("OTHER").qualify_among(&subcommands, &hint));
     }
 
     #[test]

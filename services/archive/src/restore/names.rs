@@ -3,7 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_client::LogInfo;
-use quorate_kit::{exit::Failure, output::units, shell};
+use quorate_kit::{
+    exit::Failure,
+    output::units,
+    shell,
+    target::{self, Destructive},
+};
 pub(super) use quorate_proto::patterns::matches;
 use quorate_proto::route::AUDIT_LOG;
 
@@ -130,14 +135,15 @@ pub(super) fn compare(
         logs.iter().filter_map(taken).partition(|other| !other.copying.is_empty());
     let listed = |logs: &[&LogInfo]| some_of(&logs.iter().map(|log| &log.name).collect::<Vec<_>>());
     if let Some(first) = unfinished.first() {
+        let arguments = format!("--if-unfinished --yes {}", shell::operand(&first.name));
         return Err(Failure::refused(format!(
             "a different restore of {} is unfinished; nothing was written",
             listed(&unfinished)
         ))
         .advise(format!(
             "to continue it, repeat its command with the same options; to abandon it, delete each of \
-             its unfinished logs, as with `quorate log delete --if-unfinished --yes {}`",
-            shell::operand(&first.name)
+             its unfinished logs, as with `{}`",
+            target::command(Destructive::LogDelete, &arguments)
         )));
     }
     if !ordinary.is_empty() {

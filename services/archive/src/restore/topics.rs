@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_client::LogInfo;
-use quorate_kit::{exit::Failure, shell};
+use quorate_kit::{
+    exit::Failure,
+    shell,
+    target::{self, Destructive},
+};
 use quorate_proto::{
     patterns::Incomplete,
     topics::{self, Mark},
@@ -59,13 +63,14 @@ pub(super) fn check_not_displaced(
     }
     let Some(first) = foreign.first() else { return Ok(()) };
     let name = shell::operand(first);
+    let delete = target::command(Destructive::LogDelete, &name);
     Err(Failure::refused(format!(
         "logs that don't belong to the topic have the names of its lost partitions: {}; nothing was written",
         names::some_of(&foreign)
     ))
     .advise(format!(
         "for each, stop its writers, save what `quorate read --format json {name}` prints (and a \
-         table's rows), and run `quorate log delete {name}`; then repeat this command. To delete \
+         table's rows), and run `{delete}`; then repeat this command. To delete \
          nothing, restore the whole topic under another name with --prefix"
     )))
 }
@@ -99,9 +104,9 @@ pub(super) fn skip_surviving(
             names::some_of(&recreated)
         ))
         .advise(format!(
-            "stop the topic's producers, delete each of these, as with `quorate log delete {}`, and \
+            "stop the topic's producers, delete each of these, as with `{}`, and \
              repeat this command",
-            shell::operand(first)
+            target::command(Destructive::LogDelete, &shell::operand(first))
         )));
     }
     let lost = logs.iter().filter(|log| other(log).is_none());

@@ -11,6 +11,7 @@ use quorate_client::{Effect, ErrorKind};
 use quorate_kit::{
     exit::Failure,
     output::{Output, progress::Progress, units},
+    target::{self, Destructive},
 };
 use quorate_proto::{
     copy::v1 as copy,
@@ -196,7 +197,8 @@ impl Writer<'_> {
         let advice = failure.advice.clone().unwrap_or_default();
         let mut failure = failure.advise(format!(
             "{advice}; {UNFINISHED}: repair the object and {CONTINUE}. For other options, use \
-             another --prefix, or first run quorate log delete --if-unfinished LOG for each"
+             another --prefix, or first run {} for each",
+            target::command(Destructive::LogDelete, "--if-unfinished LOG")
         ));
         if let Err(error) = self.packer.flush().await {
             failure.what += &format!("; in addition, the target has failed: {}", error.message());

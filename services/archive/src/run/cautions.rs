@@ -7,6 +7,7 @@ use quorate_client::{Client, copy::InspectRequest};
 use quorate_kit::{
     exit::Failure,
     output::{Output, units},
+    target::{self, Destructive},
 };
 use quorate_proto::{patterns, v1::LogInfo};
 
@@ -84,8 +85,8 @@ pub async fn warn_of_earlier_archives(client: &Client, archive: &Archive, output
             let age = units::duration(Duration::from_millis(other.exposure_ms));
             let text = format!(
                 "an earlier archive last ran {age} ago, and still holds newer records back from \
-                 retention. If it is retired, run quorate archive forget {}",
-                quorate_kit::shell::command([other.name])
+                 retention. If it is retired, run {}",
+                target::command(Destructive::ArchiveForget, &quorate_kit::shell::word(&other.name))
             );
             warn(output, &text);
         }

@@ -4,6 +4,7 @@ use quorate_archive::Error;
 use quorate_kit::{
     exit::{Exit, Failure},
     output::{progress::Progress, units},
+    target::{self, Destructive},
 };
 
 use super::{
@@ -36,11 +37,10 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
         if held > 0 && are_placed {
             archiver.output.note(&format!(
                 "Until the next run, new records of {} are held back from retention, up to {} for \
-                 each log. If there will be none, let them expire unarchived with \
-                 quorate archive forget {}",
+                 each log. If there will be none, let them expire unarchived with {}",
                 counted(held, "log"),
                 units::bytes(archiver.args.hold_bytes),
-                archiver.name
+                target::command(Destructive::ArchiveForget, &archiver.name)
             ));
         }
     }

@@ -12,7 +12,10 @@ use kafka_protocol::{
     },
 };
 use quorate_client::{Commit, ErrorKind};
-use quorate_kit::shell;
+use quorate_kit::{
+    shell,
+    target::{self, Destructive},
+};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -262,11 +265,12 @@ pub(super) fn foreign_epoch(log: &str, cursor: &str) -> String {
     let hold = format!("hold-{}", names::hash(cursor));
     let operand = shell::operand(log);
     let cursor = shell::word(cursor);
+    let delete_cursor = target::command(Destructive::CursorDelete, &format!("{operand} {cursor}"));
+    let delete_hold = target::command(Destructive::CursorDelete, &format!("{operand} {hold}"));
     format!(
         "the cursor {cursor} of {log} has an epoch that no coordinator of this cluster gave it. \
          Note its offset with `quorate cursor list {operand}`, keep its unread records with \
          `quorate cursor move --to oldest {operand} {hold}`, and run \
-         `quorate cursor delete {operand} {cursor}`. When the group has committed that offset \
-         again, run `quorate cursor delete {operand} {hold}`"
+         `{delete_cursor}`. When the group has committed that offset again, run `{delete_hold}`"
     )
 }

@@ -7,7 +7,10 @@ use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use quorate_client::{Backoff, Client, Commit, ErrorKind};
-use quorate_kit::shell;
+use quorate_kit::{
+    shell,
+    target::{self, Destructive},
+};
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep, timeout},
@@ -154,8 +157,8 @@ async fn blocked(entry: &Entry, row: &Row, why: &str) -> Result<Finished, String
     }
     let log = row.staging.map(|staging| entry.table.staging_log(staging.nonce));
     let advice = log.map(|log| {
-        let log = shell::operand(&log);
-        format!(". To give it up and lose its unpublished records, run `quorate log delete {log}`")
+        let delete = target::command(Destructive::LogDelete, &shell::operand(&log));
+        format!(". To give it up and lose its unpublished records, run `{delete}`")
     });
     Err(format!("{why}{}", advice.unwrap_or_default()))
 }

@@ -8,7 +8,7 @@ use quorate_kit::{
     options::Global,
     output::{Align, Output, Table, progress::Progress, units},
     sdk, shell,
-    target::Target,
+    target::{self, Destructive, Target},
 };
 use quorate_proto::{groups::name_groups, patterns::Incomplete, topics::split_name};
 use serde_json::{Value, json};
@@ -87,6 +87,10 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     }
     let name = shell::word(name);
     let loss = link.limits.max_loss_ms;
+    let rejoin = target::command(
+        Destructive::MirrorRejoin,
+        &format!("--from {from} --save-lost DIR {operand}"),
+    );
     let bound = (loss > 0).then(|| format!("--max-loss ({}) was switched off.\n", time(loss)));
     output.answer(&document, || match force {
         false => format!(
@@ -96,7 +100,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         true => format!(
             "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
              The other site may accept appends until a runner reaches it. When it is back, run:\n  \
-             quorate mirror rejoin --from {from} --save-lost DIR {operand}\n\
+             {rejoin}\n\
              That reports lost records, logs and deletions, but not lost changes of cursors, trims \
              and settings.\n\
              Other mirrors of that site can follow this one; see quorate mirror follow --help.\n",

@@ -7,7 +7,8 @@ use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
     output::{Align, Output, Table, records::escaped, units},
-    sdk, shell, target,
+    sdk, shell,
+    target::{self, Destructive},
 };
 use quorate_proto::groups::name_groups;
 use serde_json::{Value, json};
@@ -152,6 +153,7 @@ fn outage(link: &Link, missing: &[u32]) -> Option<String> {
     }
     let runner = link.runner.as_ref().filter(|runner| runner.silent_ms <= SILENT_MS)?;
     let group = runner.failing_source_groups().filter(|_| link.role == Role::Copy)?;
+    let group = escaped(group.as_bytes());
     Some(format!(
         "The runner works, but can't read {group} of the source, so those logs fall behind. Check \
          quorate --profile SOURCE --no-env status."
@@ -164,6 +166,15 @@ fn attention(link: &Link, groups: u32, from: &str) -> Option<String> {
         (shell::word(&link.name), link.limits.max_age_ms, link.limits.max_loss_ms);
     let runner =
         format!("Check that quorate mirror run {name} is running, and reaches both sites.");
+    let promote = target::command(Destructive::MirrorPromote, &format!("{name} --force"));
+    let rejoin = target::command(
+        Destructive::MirrorRejoin,
+        &format!("{name} --from {from} --save-lost DIR"),
+    );
+    let follow = target::command(
+        Destructive::MirrorFollow,
+        &format!("{name} --from PROFILE --save-lost DIR"),
+    );
     let has_notice = |notice: LinkNotice| link.groups.iter().any(|row| row.notice() == notice);
     let confirmed_ms = link.groups.iter().filter_map(|row| row.contact?.confirmed_ms).max();
     let silent_ms = link.contact.map_or(0, |contact| contact.silent_ms);
@@ -177,31 +188,31 @@ fn attention(link: &Link, groups: u32, from: &str) -> Option<String> {
             "Only some groups have this link. Repeat the interrupted create or delete.".to_owned()
         }
         Role::Mixed if link.groups.iter().any(|group| group.forced) => format!(
-            "A promotion or a rejoin was interrupted. Repeat quorate mirror promote {name} --force, \
-             or quorate mirror rejoin {name} --from {from} --save-lost DIR."
+            "A promotion or a rejoin was interrupted. Repeat {promote}, \
+             or {rejoin}."
         ),
         // A seal doesn't record whether a switch or a promotion has caused it.
         Role::Mixed => format!(
             "Only some groups accept appends here. If the other site was promoted by force, both \
              sites accept them: stop the writers here, and run \
-             `quorate mirror rejoin {name} --from {from} --save-lost DIR`. Otherwise a switch was \
+             `{rejoin}`. Otherwise a switch was \
              interrupted, and some logs have no writing site. Repeat quorate \
              --profile NEW_SOURCE --no-env mirror switch {name} --from OLD_SOURCE."
         ),
         Role::Forced => format!(
             "This site was promoted by force, and has no mirror. When the other site is back, run \
-             quorate mirror rejoin {name} --from {from} --save-lost DIR."
+             {rejoin}."
         ),
         Role::Copy if link.groups.iter().any(|row| row.diverged) => format!(
             "The source has gone back in time; it may have been started from old copies of its disks. \
              Nothing is copied. To continue with this site's records, run \
-             `quorate mirror promote {name} --force`, and let the source rejoin. To continue with \
-             the source's, run `quorate mirror follow {name} --from PROFILE --save-lost DIR`. Both \
+             `{promote}`, and let the source rejoin. To continue with \
+             the source's, run `{follow}`. Both \
              save the records of the other history."
         ),
         Role::Copy if has_notice(LinkNotice::Overruled) => format!(
             "The other site was promoted by force, and nothing is copied until this one has \
-             rejoined. Run `quorate mirror rejoin {name} --from {from} --save-lost DIR`."
+             rejoined. Run `{rejoin}`."
         ),
         Role::Copy if has_notice(LinkNotice::Switching) => format!(
             "A switch to this site is unfinished, so there may be no writing site. If it was \
@@ -262,10 +273,11 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
                 Some(_) => with_profile("SOURCE", problem),
                 None => problem.to_owned(),
             };
+            let problem = escaped(problem.as_bytes());
             format!("{} ago, the runner reported: {problem}", time(r.silent_ms))
         });
         for note in attention.iter().chain(&report).chain(&remarks(link)) {
-            notes += &format!("\n{}: {}\n", link.name, escaped(note.as_bytes()));
+            notes += &format!("\n{}: {}\n", link.name, note);
         }
     }
     table.render(color) + &notes
