@@ -248,6 +248,18 @@ impl Admin {
         Ok(call!(self.give_up_records(request))?.next_offset)
     }
 
+    /// Reports what is left of a group without a majority. With a decision, it forks that group.
+    ///
+    /// # Errors
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
+    /// - [`Conflict`](crate::ErrorKind::Conflict) if the group has a majority, or can't be restored
+    pub async fn restore_group(
+        &self,
+        request: wire::RestoreGroupRequest,
+    ) -> Result<wire::RestoreGroupResponse> {
+        call!(self.restore_group(request))
+    }
+
     /// Reports where the replicas are, and each move. Without placement, the answer has no map.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use crate::{
     admin::v1::{
-        AbandonedMove, GetPlacementResponse, Move, MoveReason, NodeDuty, PlacedGroup,
+        AbandonedMove, GetPlacementResponse, GroupRestore, Move, MoveReason, NodeDuty, PlacedGroup,
         PlacedReplica, PlacementMap,
     },
     raft::v1::CopyReport,
@@ -19,6 +19,18 @@ impl PlacementMap {
     #[must_use]
     pub fn group_count(&self) -> u32 {
         self.groups.len() as u32 + 1
+    }
+
+    /// A group's latest restore.
+    #[must_use]
+    pub fn restore_of(&self, group: u32) -> Option<&GroupRestore> {
+        self.restores.iter().find(|restore| restore.group == group)
+    }
+
+    /// Whether a replica is from before its group's latest restore.
+    #[must_use]
+    pub fn has_superseded(&self, group: u32, generation: u64) -> bool {
+        self.restore_of(group).is_some_and(|restore| generation < restore.generation)
     }
 
     /// What a member is there for.

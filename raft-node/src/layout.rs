@@ -6,7 +6,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_proto::route::Layout;
-use quorate_state_machine::{split::Share, types::GroupId};
+use quorate_state_machine::{
+    split::{Phase, Share},
+    types::{GroupId, LogIndex},
+};
 use tokio::sync::Notify;
 
 /// One per node.
@@ -69,10 +72,26 @@ pub fn covers(layout: Layout, share: Option<&Share>) -> bool {
     share.and_then(Share::latest_child).is_none_or(|child| child.0 < layout.groups())
 }
 
+/// The share of a group with logs, for a state that has not taken part in its splits.
+#[must_use]
+pub fn share_in(layout: Layout, group: GroupId) -> Share {
+    let residue = layout.residue(group.0).expect("invariant: the group has logs");
+    let undivided = layout.log_groups() - layout.modulus()..layout.modulus();
+    let modulus = layout.modulus() * if undivided.contains(&residue) { 1 } else { 2 };
+    Share {
+        group,
+        modulus,
+        heir: layout.heir(),
+        phase: Phase::Releasing,
+        divided_at: LogIndex(u64::from(modulus > layout.initial())),
+        ancestors: Vec::new(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use quorate_state_machine::{access::AUDIT_LOG, split::Phase, types::LogIndex};
+    use quorate_state_machine::access::AUDIT_LOG;
 
     use super::*;
 
@@ -108,6 +127,12 @@ mod tests {
                 prop_assert_eq!([parent.latest_child(), new.latest_child()], [Some(child); 2]);
                 prop_assert_eq!(known.get().residue(child.0), Some(new.residue()));
                 shares.push(new);
+            }
+            for share in shares.iter().skip(1) {
+                let derived = share_in(known.get(), share.group);
+                prop_assert_eq!(derived.modulus, share.modulus);
+                prop_assert_eq!(derived.residue(), share.residue());
+                prop_assert_eq!(derived.latest_child(), share.latest_child());
             }
             let owners = shares.iter().filter(|share| share.owns(&name)).map(|share| share.group.0);
             prop_assert_eq!(owners.collect::<Vec<_>>(), [known.get().group_of(&name)]);

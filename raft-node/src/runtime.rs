@@ -207,6 +207,13 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     *result.downcast().expect("the result comes from `work`")
 }
 
+/// Runs work that both blocks and awaits on a thread of its own. Not for the simulation.
+pub async fn blocking_async<F: Future<Output: Send + 'static>>(
+    work: impl FnOnce() -> F + Send + 'static,
+) -> F::Output {
+    blocking(move || tokio::runtime::Handle::current().block_on(work())).await
+}
+
 fn spawn_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> Task<AnyResult> {
     #[expect(clippy::disallowed_methods, reason = "this is the seam")]
     tokio::task::spawn_blocking(work)

@@ -25,7 +25,7 @@ pub use crate::{
     attributes::commands::*,
     copy::commands::*,
     cursor::{commands::*, commit::CommitCursor},
-    group::commands::*,
+    group::{commands::*, fork::ForkGroup},
     logs::commands::*,
     lost::commands::GiveUpRecords,
     mirror::{change::*, commands::*},
@@ -256,7 +256,7 @@ commands! {
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
     CopyLogs, ReportArchive, HoldNewLogs, SetArchiveReads,
     ChangeLink, MirrorLogs,
-    MarkDigest, Seal, RaiseLevel, AcceptTime, Split,
+    MarkDigest, Seal, RaiseLevel, AcceptTime, Split, ForkGroup,
     SetPlacement, MirrorTies, SetStoredElsewhere,
 }
 

@@ -36,7 +36,7 @@
 //! | `archive` | archivers' reports, and which logs are read from an archive |
 //! | `mirror` | links to other sites, and the copies that follow their logs |
 //! | `split` | which logs a group owns, and how it hands half of them to a new group |
-//! | `group` | digest marks, seals, the format level, and accepting a jump of the clock |
+//! | `group` | digest marks, seals, the format level, accepting a jump of the clock, and forking a group |
 
 pub mod access;
 mod append;

@@ -79,6 +79,8 @@ pub enum Accepted {
     Raised(FormatLevel),
     /// The group's clock after the command.
     TimeAccepted(TimestampMs),
+    /// The fork's first entry.
+    Forked(LogIndex),
     /// The log, and whether it knew the producer.
     ProducerEnded(Incarnation, bool),
     /// The revision of the table of principals that is in force, and where the audit record went, if

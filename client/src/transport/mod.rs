@@ -567,6 +567,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "accept_time"))
     }
 
+    /// `AdminService.RestoreGroup`.
+    async fn restore_group(
+        &self,
+        to: &Endpoint,
+        request: admin::RestoreGroupRequest,
+        timeout: Duration,
+    ) -> Result<admin::RestoreGroupResponse> {
+        Err(unsupported(to, "restore_group"))
+    }
+
     /// `AdminService.GiveUpRecords`.
     async fn give_up_records(
         &self,
@@ -713,6 +723,7 @@ macro_rules! unary_rpcs {
             change_members(admin_service, admin::ChangeMembersRequest) -> admin::MembersResponse, write: true;
             set_member_goals(admin_service, admin::SetMemberGoalsRequest) -> admin::MembersResponse, write: true;
             get_member_goals(admin_service, admin::GetMemberGoalsRequest) -> admin::GetMemberGoalsResponse, write: false;
+            restore_group(admin_service, admin::RestoreGroupRequest) -> admin::RestoreGroupResponse, write: true;
             give_up_records(admin_service, admin::GiveUpRecordsRequest) -> admin::GiveUpRecordsResponse, write: true;
             accept_time(admin_service, admin::AcceptTimeRequest) -> admin::AcceptTimeResponse, write: true;
             raise_level(admin_service, admin::RaiseLevelRequest) -> admin::RaiseLevelResponse, write: true;

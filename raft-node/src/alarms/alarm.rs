@@ -53,7 +53,7 @@ macro_rules! alarms {
 alarms! {
     NoLeader: "no_leader" true 3
         "A group has no leader, so its appends fail."
-        "Start the nodes that are down. A majority of the voters must be up and able to reach each other.";
+        "Start the nodes that are down. A majority of the voters must be up and able to reach each other. With placement, `quorate restore --group NUMBER` restores a group whose majority is lost permanently.";
     CommitsStalled: "commits_stalled" true 6
         "A group has a leader, but its entries are not stored on a majority of the voters, so its appends fail."
         "Check the disks of the nodes that are named, and the speed and MTU of their links to the leader.";

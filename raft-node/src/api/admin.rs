@@ -17,7 +17,7 @@ use super::{
     drain,
     errors::ApiError,
     join::{Joining, ids},
-    placement, splits,
+    placement, restore_group, splits,
 };
 use crate::{
     alarms::Monitor, join::invitations::NotInvited, membership::past::PastMembers,
@@ -148,6 +148,8 @@ impl AdminService for Admin {
             |admin, _, _request, deadline| placement::get(&admin.context, deadline);
         change_placement(ChangePlacementRequest) -> ChangePlacementResponse =
             |admin, caller, request, deadline| placement::change(&admin.context, caller, request, deadline);
+        restore_group(RestoreGroupRequest) -> RestoreGroupResponse =
+            |admin, caller, request, deadline| restore_group::run(&admin.context, caller, request, deadline);
         get_access(GetAccessRequest) -> GetAccessResponse =
             |admin, caller, request, deadline| admin.get_access(caller, request, deadline);
         explain_access(ExplainAccessRequest) -> ExplainAccessResponse =
@@ -248,6 +250,7 @@ needs! {
     wire::PlanSplitsRequest => Operate, is_relayed;
     wire::GetPlacementRequest => Observe;
     wire::ChangePlacementRequest => Operate;
+    wire::RestoreGroupRequest => Admin;
     wire::SplitGroupRequest => Operate;
     wire::TriggerSnapshotRequest => Operate;
     wire::MarkDigestRequest => Operate;

@@ -56,6 +56,7 @@ pub mod receipts;
 mod recent;
 pub mod relay;
 mod request_stream;
+mod restore_group;
 mod retention;
 pub mod rosters;
 pub mod salvage;

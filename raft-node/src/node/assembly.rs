@@ -312,6 +312,7 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
         wake: Default::default(),
         elected: Default::default(),
         storage: Default::default(),
+        rehearse: Default::default(),
     });
 
     let peer_facts = Arc::new(PeerFacts::new(peer_client.clone(), host.builds().clone()));
@@ -351,7 +352,9 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
     }
     let groups = Arc::new(Groups::new(parts, context.clone()));
     if salvaged.is_none() {
+        placement.clone().watch_restores();
         groups.host().await?;
+        placement.rehearse.get_or_init(|| super::rehearsal::answerer(Arc::downgrade(&groups)));
         if has_others {
             groups.divide_budget().await;
         }

@@ -152,15 +152,19 @@ impl<L: RaftLog + LogSize> Groups<L> {
         if (wanted == inherited && !is_divided) || self.was_stopped(replica).await {
             return Ok(());
         }
+        if let Some(map) = map
+            && !self.prepare_fork(map, replica).await
+        {
+            return Ok(());
+        }
         let is_moved_here = map
             .and_then(|map| map.group(group.0)?.moving)
             .is_some_and(|moving| moving.to == context.node_id);
         let dir = self.data_dir().join(replica_dir(replica));
-        if is_moved_here && !dir.try_exists().map_err(|e| storage("the data directory", e))? {
-            if context.disk.reserve.is_full() {
-                return Ok(());
-            }
-            self.clear_log(group).await?;
+        let is_new =
+            is_moved_here && !dir.try_exists().map_err(|e| storage("the data directory", e))?;
+        if is_new && (context.disk.reserve.is_full() || !self.clear_log(group, map).await?) {
+            return Ok(());
         }
         self.start(replica).await?;
         if is_moved_here {
@@ -176,14 +180,23 @@ impl<L: RaftLog + LogSize> Groups<L> {
         Ok(())
     }
 
-    /// All generations of a group use the same Raft log.
-    async fn clear_log(&self, group: GroupId) -> Result<(), GroupError> {
+    /// All generations of a group use the same Raft log. Returns `false` if it is still needed.
+    async fn clear_log(
+        &self,
+        group: GroupId,
+        map: Option<&PlacementMap>,
+    ) -> Result<bool, GroupError> {
+        if let Some(restore) = map.and_then(|map| map.restore_of(group.0))
+            && !self.save_lost_history(restore).await
+        {
+            return Ok(false);
+        }
         let log = self.log(group);
         if log.state() != GroupLogState::default() {
             log.clear().await.map_err(|e| storage("the Raft log", e))?;
             crate::crash_point!("move.cleared");
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Deletes the replicas that a durable map has dropped. `deleted`: those whose deletion has begun.
@@ -202,8 +215,10 @@ impl<L: RaftLog + LogSize> Groups<L> {
             let wanted = placed.generation_on(self.context.node_id);
             if wanted == Some(replica.generation) || self.context.stop.is_cancelled() {
                 continue;
-            } else if wanted.is_none() {
-                self.clear_log(replica.group).await?;
+            }
+            let has_log = wanted.is_none() && !self.clear_log(replica.group, Some(map)).await?;
+            if has_log || self.is_kept(map, replica) {
+                continue;
             }
             if !self.forget(replica).await || !deleted.insert(replica) {
                 continue;

@@ -43,6 +43,8 @@ mod parts;
 mod proposing;
 mod readiness;
 pub mod rebuild;
+mod rehearsal;
+mod restoring;
 mod running_node;
 pub mod salvage;
 mod serve;

@@ -123,7 +123,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
             settings.reserve.clone(),
             contact.clone(),
             settings.me.node_id,
-            disks.clone(),
+            self.host.builds(),
             group.suspicion().clone(),
         );
         self.host.set_group(replica, Some((self.handler)(Arc::new(gated))));

@@ -107,6 +107,7 @@ pub struct Builds {
     pub disks: Arc<Disks>,
     pub fitness: Arc<Fitness>,
     pub leaders: KnownLeaders,
+    pub restores: Arc<super::restores::KnownRestores>,
     /// This node, and the groups that it knows of.
     layout: OnceLock<(NodeId, Arc<KnownLayout>)>,
 }

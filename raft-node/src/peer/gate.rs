@@ -3,6 +3,7 @@
 //! It also decides when a commit index is passed on ([`ApplyBatching`]).
 //! While the disk hangs, it notes who leads, and refuses hand-overs.
 //! Once the leader was suspected, [`Suspicion`] has the last word on pre-votes.
+//! No entry, heartbeat or vote passes without the consent of the [`RestoreGuard`].
 
 use std::{
     sync::{Arc, Weak},
@@ -16,8 +17,10 @@ use quorate_state_machine::types::Term;
 
 use super::{
     apply_batching::ApplyBatching,
+    builds::Builds,
     contact::Contact,
     handler::{HandlerError, PeerHandler, ReadIndex, ReadRefusal, SnapshotVerdict},
+    restores::RestoreGuard,
     wire::{
         AppendRequest, AppendResult, TransferRequest, TransferResponse, VoteRequest, VoteResponse,
     },
@@ -48,6 +51,7 @@ pub struct Gated<H> {
     disks: Arc<Disks>,
     stall: Arc<Stall>,
     suspicion: Arc<Suspicion>,
+    restores: RestoreGuard,
 }
 
 impl<H> Gated<H> {
@@ -58,7 +62,7 @@ impl<H> Gated<H> {
         reserve: Arc<Reserve>,
         contact: Contact,
         me: NodeId,
-        disks: Arc<Disks>,
+        builds: &Builds,
         suspicion: Arc<Suspicion>,
     ) -> Self {
         Self {
@@ -67,7 +71,8 @@ impl<H> Gated<H> {
             reserve,
             contact,
             me,
-            disks,
+            disks: builds.disks.clone(),
+            restores: RestoreGuard { known: builds.restores.clone(), replica: state.replica() },
             stall: state.stall.clone(),
             suspicion,
         }
@@ -77,6 +82,7 @@ impl<H> Gated<H> {
         &self,
         call: impl Future<Output = Result<T, HandlerError>>,
     ) -> Result<T, HandlerError> {
+        self.restores.admit().await?;
         if !self.stall.is_stalled() {
             return call.await;
         }
@@ -102,6 +108,11 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         let reserve = self.reserve.clone();
         let (state, mut batching) = (self.state.clone(), ApplyBatching::default());
         let suspicion = self.suspicion.clone();
+        let restores = self.restores.clone();
+        let requests = requests.take_while(move |_| {
+            let restores = restores.clone();
+            async move { restores.admit().await.is_ok() }
+        });
         let held = requests.then(move |mut request| {
             let term = Term(request.vote.leader_id.term);
             suspicion.heard_entries(term);

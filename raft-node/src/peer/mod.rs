@@ -56,6 +56,7 @@ pub mod options;
 pub mod probe;
 mod raft_handler;
 pub mod refusals;
+pub mod restores;
 mod routes;
 pub mod rows;
 pub mod service;

@@ -142,6 +142,12 @@ impl Placement {
             self.storage.note(storage);
             return NodeReport::default();
         }
+        if call.restores {
+            return NodeReport { restores: self.restores(), ..NodeReport::default() };
+        }
+        if let Some(call) = call.rehearsal {
+            return self.answer_rehearsal(call).await;
+        }
         if let Some(silences) = call.silences {
             *self.silences.lock() = Some((runtime::now(), silences));
         }

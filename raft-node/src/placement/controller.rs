@@ -236,11 +236,9 @@ impl<'a> Controller<'a> {
             !is_full && awaited.all(|id| survey.nodes.contains_key(id))
         };
         let call = |node: NodeId| PlacementCall {
-            storage: None,
-            step: None,
-            goal_step: None,
             silences: self.silences.to_wire(),
             copies: self.copies.iter().filter(|copy| copy.to == node).cloned().collect(),
+            ..PlacementCall::default()
         };
         let survey = placement.survey_with(members, call, enough).await;
         if is_full {

@@ -15,6 +15,7 @@
 //! - `status`: what a round reports to operators.
 //! - `freeing`: the space of replicas that have just left a node.
 //! - `lease`: how long a node serves reads without knowing whether its replica has moved.
+//! - `restores`: what is left of a group without a majority, and how nodes hear of its restore.
 //! - `survey`: collects reports; `agent`: answers, on every node.
 //! - `spare`: whether the groups can do without a node or a zone.
 //! - `quotas`: tells each group what principals store in the others.
@@ -31,6 +32,7 @@ mod map;
 pub mod plan;
 mod progress;
 pub mod quotas;
+pub(crate) mod restores;
 mod setbacks;
 mod silences;
 mod spare;
@@ -38,7 +40,12 @@ mod status;
 mod steps;
 mod survey;
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use prost::Message;
@@ -98,6 +105,8 @@ pub struct Placement {
     pub(crate) elected: Notify,
     /// What principals store in each group, including those that run elsewhere.
     pub(crate) storage: StorageByGroup,
+    /// Set once this node's replicas run.
+    pub(crate) rehearse: OnceLock<restores::Rehearse>,
 }
 
 /// Gives an edited map the next revision, and returns the command that stores it.

@@ -13,6 +13,9 @@ const REPORT_WITHIN: Duration = Duration::from_secs(1);
 /// A step that takes longer continues, and a later report shows its result.
 const STEP_WITHIN: Duration = Duration::from_secs(3);
 
+/// A rehearsal flushes a state, and applies the rest of its Raft log.
+const REHEARSAL_WITHIN: Duration = Duration::from_secs(60);
+
 /// The answers.
 #[derive(Debug, Default)]
 pub struct Survey {
@@ -49,7 +52,11 @@ impl Placement {
         call: PlacementCall,
     ) -> Result<NodeReport, String> {
         let is_step = call.step.is_some() || call.goal_step.is_some();
-        let timeout = if is_step { STEP_WITHIN } else { REPORT_WITHIN };
+        let timeout = match call.rehearsal {
+            Some(_) => REHEARSAL_WITHIN,
+            None if is_step => STEP_WITHIN,
+            None => REPORT_WITHIN,
+        };
         let report = if node_id == self.client.me().node_id {
             runtime::timeout(timeout, self.answer(call)).await.map_err(|_| "the step takes long")?
         } else {
@@ -87,6 +94,11 @@ impl Placement {
         {
             // The peer client logs nodes that don't answer.
             let Ok(mut report) = answer else { continue };
+            if let Some(map) = self.replicas.placement() {
+                report.led.retain(|led| {
+                    !led.replicas.iter().any(|one| map.has_superseded(led.group, one.generation))
+                });
+            }
             survey.groups.extend(report.led.drain(..).map(|group| (group.group, (node, group))));
             survey.nodes.insert(node, report);
         }

@@ -10,11 +10,13 @@
 //! - `suspicion` holds commands and decides pre-votes while a leader may be gone.
 //! - `tail_cache` keeps the newest batches in memory, and `log_matches_state` checks a start.
 //! - `touched` tells exports which logs have changed.
-//! - `replay` applies the whole log of a stopped node, without consensus.
+//! - `replay` applies the whole log of a stopped node, without consensus; `fork` makes the first
+//!   state of a restored group.
 
 pub mod catching_up;
 pub mod compaction;
 pub mod early_purge;
+pub mod fork;
 pub mod generations;
 pub mod group;
 pub mod inspection;

@@ -96,6 +96,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("SplitGroup", admin::SplitGroupRequest::default()),
         row("GetPlacement", admin::GetPlacementRequest {}),
         row("ChangePlacement", admin::ChangePlacementRequest::default()),
+        row("RestoreGroup", admin::RestoreGroupRequest::default()),
         row("GiveUpRecords", admin::GiveUpRecordsRequest { log: name(), ..Default::default() }),
         row("TriggerSnapshot", admin::TriggerSnapshotRequest::default()),
         row("MarkDigest", admin::MarkDigestRequest::default()),

@@ -8,6 +8,8 @@ pub(crate) mod commands;
 
 use std::ops::Range;
 
+use crate::{digest, types::Incarnation};
+
 /// The incarnations of copies. Other logs reach them after 2^36 entries, and JavaScript still counts them exactly.
 pub const INCARNATIONS: Range<u64> = 1 << 52..1 << 53;
 
@@ -19,4 +21,11 @@ pub const LEAP: u64 = 1 << 32;
 /// can, and no number is refused: one tenant's logs must not keep those of others from being restored.
 pub(crate) fn leap(number: u64) -> u64 {
     number.min(crate::limits::MAX_MIN_EPOCH) + LEAP
+}
+
+/// One of [`INCARNATIONS`] for a fork, which differs for every `seed`.
+pub(crate) fn incarnation_from(seed: &[u8]) -> Incarnation {
+    let hash = digest::of_bytes(seed).0;
+    let hash = u64::from_le_bytes(*hash.first_chunk().expect("a digest has more bytes"));
+    Incarnation(INCARNATIONS.start + hash % (INCARNATIONS.end - INCARNATIONS.start))
 }

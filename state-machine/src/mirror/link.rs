@@ -3,9 +3,8 @@
 use crate::{
     access::{AUDIT_LOG, Logs},
     codec::{Input, Malformed, Output, put_text, put_varint},
-    copy::INCARNATIONS,
+    copy::incarnation_from,
     cursor::CursorName,
-    digest,
     limits::MAX_LINK_PATTERNS,
     topic,
     types::{Incarnation, Offset},
@@ -182,9 +181,7 @@ impl Link {
     /// An incarnation that neither site has used. It is as random as the link's id, and the same on all replicas.
     pub(super) fn new_incarnation(&self, log: &str, local: Incarnation) -> Incarnation {
         let numbers = [self.key.id, self.term, local.0].map(u64::to_le_bytes).concat();
-        let hash = digest::of_bytes(&[&numbers, &self.peer[..], log.as_bytes()].concat()).0;
-        let hash = u64::from_le_bytes(*hash.first_chunk().expect("a digest has more bytes"));
-        Incarnation(INCARNATIONS.start + hash % (INCARNATIONS.end - INCARNATIONS.start))
+        incarnation_from(&[&numbers, &self.peer[..], log.as_bytes()].concat())
     }
 
     /// The row with all links of a group.

@@ -32,6 +32,7 @@ pub(crate) mod runner;
 pub(crate) mod site_local;
 mod update;
 
+pub(crate) use self::roles::restart_copies;
 pub use self::{
     contact::Contact,
     handover::Handover,

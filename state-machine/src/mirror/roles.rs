@@ -218,6 +218,18 @@ fn forget_proofs<V: View>(
     Ok(())
 }
 
+/// Ends the runs and the proofs of age of all copies, which may have gone back in time.
+pub(crate) fn restart_copies<V: View>(
+    session: &mut Session<'_, V>,
+    context: Context<'_>,
+) -> Result<(), ViewError> {
+    let mut links = session.links()?.to_vec();
+    for link in links.iter_mut().filter(|link| link.role == Role::Copy) {
+        forget_proofs(session, link, context)?;
+    }
+    session.set_links(links)
+}
+
 /// Adding logs to a link has the conditions of a new link for them.
 fn obstacle_to_more_logs<V: View>(
     session: &mut Session<'_, V>,

@@ -481,6 +481,7 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::SetTableLimits(_)
         | CommandView::SetExpiry(_)
         | CommandView::AcceptTime(_)
+        | CommandView::ForkGroup(_)
         | CommandView::GiveUpRecords(_)
         | CommandView::SetCleanup(_)
         | CommandView::Compact(_)

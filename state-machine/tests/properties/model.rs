@@ -174,6 +174,7 @@ impl Model {
             | Command::SetTableLimits(_)
             | Command::SetExpiry(_)
             | Command::AcceptTime(_)
+            | Command::ForkGroup(_)
             | Command::GiveUpRecords(_)
             | Command::SetCleanup(_)
             | Command::Compact(_)

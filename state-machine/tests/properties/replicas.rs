@@ -92,6 +92,7 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::Compact(step) => step.only_deletions ^= true,
         Command::SetExpiry(set) => set.on ^= true,
         Command::GiveUpRecords(lost) => lost.placeholders.shown.0 ^= 1,
+        Command::ForkGroup(fork) => fork.time.0 ^= 1,
         Command::AcceptTime(accept) => accept.time.0 ^= 1,
         Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,
         Command::ExpireRows(_) | Command::DeleteRows(_) => {

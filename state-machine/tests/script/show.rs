@@ -58,6 +58,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::LinkChanged(..)) => "LinkChanged".to_owned(),
         Ok(Accepted::Mirrored(done)) => format!("Mirrored {} batches", done.batches.len()),
         Ok(Accepted::GivenUp(log)) => format!("GivenUp {log}"),
+        Ok(Accepted::Forked(index)) => format!("Forked {index}"),
         Ok(Accepted::TimeAccepted(now)) => format!("TimeAccepted {now}"),
         Ok(Accepted::Sealed) => "Sealed".to_owned(),
         Ok(Accepted::Marked(index)) => format!("Marked {index}"),

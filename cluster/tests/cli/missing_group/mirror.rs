@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[track_caller]
-fn await_copy(copy: &Site, log: &str, records: &str) {
+pub(super) fn await_copy(copy: &Site, log: &str, records: &str) {
     copy.wait(&format!("{records:?} in {log}"), |c| {
         text(&c.quorate(&["read", log, "--consistency", "eventual"]).stdout) == records
     });

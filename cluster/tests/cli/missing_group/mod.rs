@@ -7,6 +7,7 @@ mod kafka;
 mod keys;
 mod mirror;
 mod permissions;
+mod restore;
 mod topics;
 
 use crate::{

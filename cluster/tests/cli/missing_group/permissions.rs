@@ -4,7 +4,7 @@ use super::{append, fails_with, with_logs};
 use crate::cluster::{Cluster, program, text};
 
 /// Adds the administrator `root`, and returns the file with its token.
-fn add_root(cluster: &Cluster) -> String {
+pub(super) fn add_root(cluster: &Cluster) -> String {
     let add = ["access", "add", "root", "--allow", "admin"];
     cluster.wait("the first principal", |c| c.quorate(&add).status.success());
     let file = cluster.path("root.token");

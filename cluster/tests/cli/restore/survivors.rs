@@ -14,9 +14,14 @@ use crate::cluster::{Cluster, Guard};
 
 /// Salvages a stopped node, and returns the process and its profile.
 pub fn salvage(cluster: &Cluster, node: usize) -> (Guard, String) {
+    salvage_with(cluster, node, &[])
+}
+
+/// The same, with more options.
+pub fn salvage_with(cluster: &Cluster, node: usize, options: &[&str]) -> (Guard, String) {
     let mut command = program::command(program::node().expect("the server"));
     command.args(words("salvage --listen 127.0.0.1:0 --output json --config"));
-    command.arg(cluster.path(&format!("node{node}.toml"))).stdout(Stdio::piped());
+    command.arg(cluster.path(&format!("node{node}.toml"))).args(options).stdout(Stdio::piped());
     let mut process = Guard(command.spawn().expect("it starts"));
     let mut line = String::new();
     BufReader::new(process.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();

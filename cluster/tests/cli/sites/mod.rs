@@ -20,5 +20,6 @@ mod went_back;
 
 pub use self::{
     fixture::{Runner, Site, block_on},
+    lineage::saving,
     tables::TestTable,
 };

@@ -53,7 +53,10 @@ pub(super) fn point_from_wire(point: wire::HistoryPoint) -> HistoryPoint {
 }
 
 fn went_back(evidence: impl Display) -> ApiError {
-    let why = format!("{evidence}. The cluster may have been started from old copies of its disks");
+    let why = format!(
+        "{evidence}. The cluster may have been started from old copies of its disks, or the group \
+         may have been restored"
+    );
     ApiError::of(ErrorKind::BadPosition, why)
 }
 

@@ -39,6 +39,9 @@ pub struct SalvageArgs {
     /// An existing directory for temporary files [default: the data directory]
     #[arg(long, value_name = "DIR")]
     pub scratch_dir: Option<PathBuf>,
+    /// Serve the replicas that `quorate restore --group` has set aside, instead of the current ones
+    #[arg(long)]
+    pub before_restore: bool,
     /// Output format: table (for people) or json (one line, for programs)
     #[arg(long, value_enum, default_value_t, value_name = "FORM", hide_possible_values = true)]
     pub output: Output,

@@ -61,6 +61,7 @@ impl Data {
         config: &Config,
         store_id: [u8; 16],
         (scratch, options): (&Path, &StoreOptions),
+        before_restore: bool,
         progress: Progress<'_>,
     ) -> Result<Self, Fatal> {
         let log_dir = config.data_dir.join(identity::LOG_DIR);
@@ -83,14 +84,31 @@ impl Data {
         let on_disk = on_disk.map_err(|e| storage("the data directory", e))?;
         // The Raft log of a group is that of its latest generation, which is listed last.
         let latest: BTreeMap<_, _> =
-            on_disk.into_iter().map(|replica| (replica.group, replica)).collect();
+            on_disk.iter().map(|replica| (replica.group, *replica)).collect();
+        let no_log = FrozenLog::empty();
         let layout = KnownLayout::new(config.groups);
         let exists =
             |id: &GroupId| id.0 < layout.get().groups() || latest.range(id..).next().is_some();
         for id in (0..).map(GroupId).take_while(exists) {
             let map = this.states.get(&FIRST).and_then(|first| first.placement());
-            let (source, divided_at) = this.source_of(id, &layout, &latest);
-            let placed = map.as_ref().and_then(|map| map.group(id.0));
+            let (mut source, divided_at) = this.source_of(id, &layout, &latest);
+            let mut placed = map.as_ref().and_then(|map| map.group(id.0));
+            let mut log = &log;
+            let is_set_aside = |replica: &&ReplicaId| {
+                replica.group == id
+                    && map.as_ref().is_some_and(|map| map.has_superseded(id.0, replica.generation))
+                    && generations::has_state(
+                        &config.data_dir.join(identity::replica_dir(**replica)),
+                    )
+            };
+            if before_restore && let Some(old) = on_disk.iter().rfind(is_set_aside) {
+                // A later replica has taken the Raft log over.
+                if *old != source {
+                    log = &no_log;
+                }
+                source = *old;
+                placed = None;
+            }
             let original = config.data_dir.join(identity::replica_dir(source));
             let copy = scratch.join(identity::group_dir(id.0));
             let entries = (&log.group(source.group.0), divided_at);

@@ -80,7 +80,14 @@ pub async fn run(
         let (settings, seams) = blank_node(&config, &scratch.path.join("blank"), edge).await?;
         // The original files may be on a volume that doesn't support direct reads.
         let options = settings.store.clone().direct(false);
-        let data = Data::read(&config, node.store_id, (&scratch.path, &options), progress).await?;
+        let data = Data::read(
+            &config,
+            node.store_id,
+            (&scratch.path, &options),
+            args.before_restore,
+            progress,
+        )
+        .await?;
         let context = assemble_showing(settings, seams, Some(data.states.clone())).await?.context;
         for replica in context.replicas.local() {
             replica.end_tasks().await;

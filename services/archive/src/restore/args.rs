@@ -15,6 +15,7 @@ use crate::store_args::StoreArgs;
     quorate restore --archive ./backup --logs orders --at '1m ago'\n  \
     quorate restore --archive ./backup --logs 'orders/*' --prefix restored/ --yes\n  \
     quorate restore --archive ./backup --round 2:120 --skip-damaged\n  \
+    quorate restore --group 5 --dry-run\n  \
     quorate restore --archive s3://backups/prod --survivors salvage/client/profile.toml\n\n\
     The global options name the cluster that is written to. The command prints its plan and asks \
     before it writes. The logs keep their offsets, timestamps, producers and cursors, and are \
@@ -25,12 +26,17 @@ use crate::store_args::StoreArgs;
 pub struct RestoreArgs {
     /// The archive: s3://BUCKET/PREFIX, or a folder
     #[arg(long = "archive", visible_alias = "from", value_name = "URL")]
-    #[arg(required_unless_present = "survivors")]
+    #[arg(required_unless_present_any = ["survivors", "group"])]
     pub(super) from: Option<String>,
     /// Running `quorate-node salvage` processes, separated by commas: the profile file that each
     /// prints, or HOST:PORT if the lost cluster was not secured
-    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    #[arg(long, value_name = "LIST", value_delimiter = ',', group = "replicas")]
     pub(super) survivors: Vec<String>,
+    /// Restore in place this Raft group, which has lost its majority permanently, from its best
+    /// running replica. Needs placement
+    #[arg(long, value_name = "NUMBER", group = "replicas")]
+    #[arg(conflicts_with_all = ["logs", "prefix", "principals", "from", "at", "round"])]
+    pub(super) group: Option<u32>,
     /// Restore the last round that was completed by this time: '1m ago', 2026-11-21T08:30:00Z
     /// [default: the newest round]
     #[arg(long, value_name = "TIME", value_parser = parse_at, allow_hyphen_values = true)]
@@ -71,8 +77,9 @@ pub struct RestoreArgs {
     /// Write nothing to the archive; its --keep may then delete the chain that is being restored
     #[arg(long, requires = "from")]
     pub(super) no_pin: bool,
-    /// Use the survivors although they are a majority, or although a group is lost on all of them
-    #[arg(long, requires = "survivors")]
+    /// Use the survivors although they are a majority, or although a group is lost on all of them.
+    /// With --group: begin without logs if no replica has survived
+    #[arg(long, requires = "replicas")]
     pub(super) force: bool,
     /// Only show the plan
     #[arg(long)]

@@ -11,6 +11,7 @@
 //! | `pin`, `reads` | keeps the chains from being deleted; resumes archive reads |
 //! | `survivors`, `choice` | what salvaged nodes have, and the source of each group |
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
+//! | `group` | one group that is restored in place |
 //! | `topics` | the partitions that are taken, and those that will be missing |
 //! | `principals` | the principals and tokens, if they are asked for |
 //! | `label` | what an unfinished log remembers, so that a restore needs no local state |
@@ -24,6 +25,7 @@ mod commands;
 mod damage;
 mod expiry;
 mod fit;
+mod group;
 mod history;
 mod json;
 mod label;
@@ -100,6 +102,9 @@ struct Run<'a> {
 impl Run<'_> {
     async fn restore(&mut self) -> Result<(), Failure> {
         let Self { global, output, args, .. } = *self;
+        if let Some(number) = args.group {
+            return group::Group::examine(global, number).await?.restore(args, output).await;
+        }
         // Damage that shows only while writing leads to a second plan, which works around it.
         let mut has_met_damage = false;
         loop {

@@ -245,7 +245,8 @@ async fn next(
 /// A cluster that was created again from the same configuration has the archive's cluster id.
 pub fn other_history(archive: &Archive, evidence: &str) -> Problem {
     let what = format!(
-        "{} is the archive of another cluster with the same id: {evidence}",
+        "{} is the archive of another cluster with the same id, or is ahead of a restored group: \
+         {evidence}",
         archive.location()
     );
     let advice = "use quorate restore to get its logs back, and archive this cluster to an empty \
