@@ -132,3 +132,38 @@ fn only_an_administrator_restores_a_group_and_only_with_placement() {
         assert!(refusal.contains(why), "{refusal}");
     }
 }
+
+#[test]
+fn the_archive_replaces_a_group_and_neither_it_nor_a_mirror_loses_records() {
+    let mut source = Site::of(with_logs(), "");
+    let copy = Site::with_groups(1);
+    let folder = source.path("archive").display().to_string();
+    let archive = ["archive", "run", "--to", &folder, "--once"];
+    source.ok(&archive);
+    append(&source, "yonder", "lost");
+    append(&source, "here", "later");
+    copy.mirror("dr", &source, "*").stop();
+    let _runner = copy.run("dr", &source, &["--timeout", "3s"]);
+    let restore = [&RESTORE[..], &["--archive", &folder]].concat();
+    let forced = [&restore[..], &["--force"]].concat();
+    assert!(source.fails(&forced, 1).contains("has a majority"));
+
+    lose_group(&mut source.cluster);
+    await_plan(&source);
+    assert!(source.fails(&restore, 1).contains("node 3 has a replica"));
+    source.ok(&forced);
+    // A repetition finds that all logs are finished.
+    source.ok(&forced);
+    append(&source, "yonder", "forked");
+    assert_eq!(source.ok(&["read", "yonder"]), "before\nforked\n");
+    assert_eq!(source.ok(&["read", "here"]), "before\nlater\n");
+    assert!(source.fails(&archive, 1).contains("group 2 lacks the entry"));
+
+    await_divergence(&copy);
+    assert_eq!(saving(&copy, "follow", "dr", &source), "lost");
+    await_copy(&copy, "yonder", "before\nforked\n");
+
+    await_repair(&source);
+    source.wait("a split", |c| c.quorate(&["group", "split", "--until", "3"]).status.success());
+    assert_eq!(source.ok(&["read", "yonder"]), "before\nforked\n");
+}

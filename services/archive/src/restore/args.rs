@@ -33,19 +33,19 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "LIST", value_delimiter = ',', group = "replicas")]
     pub(super) survivors: Vec<String>,
     /// Restore in place this Raft group, which has lost its majority permanently, from its best
-    /// running replica. Needs placement
+    /// running replica or from --archive. Needs placement
     #[arg(long, value_name = "NUMBER", group = "replicas")]
-    #[arg(conflicts_with_all = ["logs", "prefix", "principals", "from", "at", "round"])]
+    #[arg(conflicts_with_all = ["logs", "prefix", "principals"])]
     pub(super) group: Option<u32>,
     /// Restore the last round that was completed by this time: '1m ago', 2026-11-21T08:30:00Z
     /// [default: the newest round]
     #[arg(long, value_name = "TIME", value_parser = parse_at, allow_hyphen_values = true)]
-    #[arg(conflicts_with = "survivors")]
+    #[arg(conflicts_with = "survivors", requires = "from")]
     pub(super) at: Option<At>,
     /// Restore this round, as in the plan and in `quorate archive status`: CHAIN:ROUND, or only the
     /// round for the newest chain
     #[arg(long, value_name = "NUMBER", value_parser = parse_round)]
-    #[arg(conflicts_with_all = ["at", "exact", "survivors"])]
+    #[arg(conflicts_with_all = ["at", "exact", "survivors"], requires = "from")]
     pub(super) round: Option<RoundNumber>,
     /// Restore only these logs: the name of a log or a topic, or a prefix that ends with '/', ':' or
     /// '.' and a '*'; can be repeated
@@ -78,7 +78,8 @@ pub struct RestoreArgs {
     #[arg(long, requires = "from")]
     pub(super) no_pin: bool,
     /// Use the survivors although they are a majority, or although a group is lost on all of them.
-    /// With --group: begin without logs if no replica has survived
+    /// With --group: use the archive although a replica has survived, or begin without logs if
+    /// there is neither
     #[arg(long, requires = "replicas")]
     pub(super) force: bool,
     /// Only show the plan
@@ -192,6 +193,8 @@ mod tests {
             ("--from a --round 3 --at 1m", "cannot be used with"),
             ("--from a --round 1:0", "count from 1"),
             ("--from a --force", "--survivors"),
+            ("--group 2 --at 1m", "--archive"),
+            ("--group 2 --survivors b", "cannot be used with"),
             ("--from a --at soon", "is not a time"),
             ("--from a --logs orders*", "a prefix that ends with"),
             ("--from a --logs a/*/b", "a prefix that ends with"),

@@ -1,6 +1,6 @@
 //! `quorate restore --group`: shows what is left of a group, and has the cluster fork it.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_client::{Admin, Client, Error, ErrorKind};
 use quorate_kit::{
@@ -13,7 +13,7 @@ use quorate_proto::admin::v1::{RestoreDecision, RestoreGroupRequest, RestoreGrou
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{RestoreArgs, confirm};
+use super::{RestoreArgs, archived::Archived, confirm, plan::Log, target::Target};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -24,7 +24,7 @@ const COPIES: &str = "an archiver or a mirror that has more of the group than it
     keeps what it has; the manual's page \"Restoring one group\" shows how to continue";
 
 pub(super) struct Group {
-    number: u32,
+    pub number: u32,
     client: Client,
     report: RestoreGroupResponse,
 }
@@ -47,7 +47,7 @@ impl Group {
             let what = format!("no usable replica of group {number} runs");
             let all = [vec![what], self.report.obstacles.clone()].concat();
             return Err(Failure::refused(all.join("; "))
-                .advise("start a node that has one; --force gives all logs of the group up"));
+                .advise("start a node that has one, or add --archive; --force alone gives all logs of the group up"));
         }
         if !output.is_json() {
             output.print(&(self.plan().join("\n") + "\n"))?;
@@ -76,6 +76,48 @@ impl Group {
         output.answer(&document, || {
             format!("group {number} is restored; restart the applications that use its logs\n")
         })
+    }
+
+    /// Checks that the archive may replace the group. `None`: an earlier run has emptied it.
+    pub async fn for_archive(
+        self,
+        args: &RestoreArgs,
+        output: Output,
+    ) -> Result<Option<Self>, Failure> {
+        let was_emptied =
+            self.report.restore.is_some_and(|last| last.survivor_generation.is_none());
+        if self.report.has_majority && was_emptied {
+            self.await_leader(output).await?;
+            return Ok(None);
+        }
+        self.check_lost()?;
+        if let Some(survivor) = self.report.survivor.as_ref().filter(|_| !args.force) {
+            let what = format!(
+                "node {} has a replica of group {} that is complete until {}",
+                survivor.node_id,
+                self.number,
+                timestamp(survivor.complete_until_ms)
+            );
+            return Err(Failure::refused(what)
+                .advise("leave --archive out to use it, or add --force if the archive is newer"));
+        }
+        Ok(Some(self))
+    }
+
+    pub fn archive_notes(&self) -> Vec<String> {
+        vec![
+            self.warning(),
+            "logs of the group that are not listed here are lost".to_owned(),
+            "stop the applications that create missing logs until the restore has finished".to_owned(),
+            "the archiver will exit, and needs a new folder; mirrors stop until they follow the fork"
+                .to_owned(),
+        ]
+    }
+
+    /// Restores the group without logs, and waits until it can take them.
+    pub async fn empty(&self, output: Output) -> Result<(), Failure> {
+        self.fork(None).await?;
+        self.await_leader(output).await
     }
 
     fn check_lost(&self) -> Result<(), Failure> {
@@ -150,6 +192,27 @@ impl Group {
         Err(Failure::unknown(format!("{unfinished}, but the group has no leader yet"))
             .advise("quorate placement shows its node, whose log has the cause"))
     }
+}
+
+/// Keeps only the archived logs that belong to the group.
+pub(super) fn select(
+    number: u32,
+    logs: &mut BTreeMap<String, Log>,
+    archived: &Archived,
+    target: &Target,
+) -> Result<(), Failure> {
+    if !archived.archive.manifest().is_of(&target.cluster_id) {
+        return Err(Failure::refused("the archive is not known to be this cluster's")
+            .advise("quorate archive status URL shows its cluster"));
+    }
+    logs.retain(|name, _| target.layout.group_of(name) == number);
+    if logs.is_empty() {
+        return Err(Failure::refused(format!(
+            "this round of the archive has no log of group {number}"
+        ))
+        .advise("--at chooses a round from before the outage"));
+    }
+    Ok(())
 }
 
 /// Sends a request that is safe to repeat to the leader of group 0.

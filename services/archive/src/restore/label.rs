@@ -71,6 +71,8 @@ pub(super) fn options(args: &RestoreArgs) -> u64 {
     let round = args.round.map(|it| format!("round {}:{}", it.chain.unwrap_or(0), it.round));
     let at = args.at.as_ref().map(|at| at.text.clone()).or(round).unwrap_or_default();
     let mut patterns: Vec<&[u8]> = args.logs.iter().map(String::as_bytes).collect();
+    let group = args.group.map(|group| format!("group {group}"));
+    patterns.extend(group.as_ref().map(String::as_bytes));
     patterns.sort_unstable();
     patterns.dedup();
     hash([&flags[..], at.as_bytes(), args.prefix().as_bytes()].into_iter().chain(patterns))

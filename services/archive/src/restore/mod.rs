@@ -53,7 +53,7 @@ use quorate_kit::{
 
 pub use self::args::RestoreArgs;
 pub(crate) use self::{args::parse_pattern, pin::chain_being_restored};
-use self::{pin::Pins, plan::Plan, principals::Principals, target::Target};
+use self::{group::Group, pin::Pins, plan::Plan, principals::Principals, target::Target};
 
 pub(crate) const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only";
 const CONTINUE: &str = "run the same command again to continue";
@@ -102,14 +102,22 @@ struct Run<'a> {
 impl Run<'_> {
     async fn restore(&mut self) -> Result<(), Failure> {
         let Self { global, output, args, .. } = *self;
+        // The group that has to be emptied before the logs are written.
+        let mut lost = None;
         if let Some(number) = args.group {
-            return group::Group::examine(global, number).await?.restore(args, output).await;
+            let group = Group::examine(global, number).await?;
+            if args.from.is_none() {
+                return group.restore(args, output).await;
+            }
+            lost = group.for_archive(args, output).await?;
         }
         // Damage that shows only while writing leads to a second plan, which works around it.
         let mut has_met_damage = false;
         loop {
-            let target = Target::inspect(global, args).await?;
+            let target =
+                Target::inspect(global, args, lost.as_ref().map(|group| group.number)).await?;
             let mut plan = self.plan(&target, has_met_damage).await?;
+            plan.notes.extend(lost.iter().flat_map(Group::archive_notes));
             let principals = match args.principals {
                 true => Some(Principals::plan(&mut plan, &target, output).await?),
                 false => None,
@@ -128,6 +136,9 @@ impl Run<'_> {
                 confirm(show::question(&plan)).await?;
             }
             self.is_unfinished = true;
+            if let Some(group) = lost.take() {
+                group.empty(output).await?;
+            }
             let written = tokio::select! {
                 written = write::run(&plan, &target, output) => written,
                 never = self.pins.keep_renewing(output) => match never {},

@@ -14,7 +14,7 @@ use quorate_proto::{
 use super::{
     RestoreArgs,
     archived::Archived,
-    fit,
+    fit, group,
     label::{self, Label},
     names,
     parts::{Kind, Part},
@@ -168,6 +168,9 @@ impl Plan {
         if let Some(archive) = archive {
             let mut opened = Archived::open(archive, args, earlier.as_ref(), &mut notes).await?;
             logs = opened.logs(args, &mut notes).await?;
+            if let Some(number) = args.group {
+                group::select(number, &mut logs, &opened, target)?;
+            }
             archived = Some(opened);
         }
         let survivors =
@@ -237,7 +240,8 @@ impl Plan {
         if let Some(archived) = &archived {
             logs.iter_mut().for_each(|log| archived.settle_parts(log));
             // Logs that return to their own, living cluster find its current principals there.
-            let replaces_all = args.selects("*") && args.prefix().is_empty();
+            let replaces_all =
+                args.selects("*") && args.prefix().is_empty() && args.group.is_none();
             if replaces_all || !archived.archive.manifest().is_of(&target.cluster_id) {
                 principals = archived.point().principals().to_vec();
                 let point = archived.point();

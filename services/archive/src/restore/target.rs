@@ -34,8 +34,13 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Checks that the cluster can take copies, and lists its logs.
-    pub async fn inspect(global: &Global, args: &RestoreArgs) -> Result<Self, Failure> {
+    /// Checks that the cluster can take copies, and lists its logs. The `lost` group will be empty.
+    pub async fn inspect(
+        global: &Global,
+        args: &RestoreArgs,
+        lost: Option<u32>,
+    ) -> Result<Self, Failure> {
+        let needs = |layout, group| lost != Some(group) && is_needed(layout, group, args);
         let client = sdk::client(global)?;
         let mut stems = Vec::new();
         for pattern in &args.logs {
@@ -47,8 +52,7 @@ impl Target {
         let example = &stems[0].1;
         let layout =
             groups::layout(&client, std::slice::from_ref(example)).await.map_err(failure)?;
-        let needed: Vec<u32> =
-            (0..layout.groups()).filter(|group| is_needed(layout, *group, args)).collect();
+        let needed: Vec<u32> = (0..layout.groups()).filter(|group| needs(layout, *group)).collect();
         let opened =
             try_join_all(needed.iter().map(|group| open(&client, *group, example))).await?;
         let first = opened.first().expect("every pattern can match in some group");
@@ -68,7 +72,7 @@ impl Target {
             let listed = Listing::of(&client, &stem, &Consistency::linearizable()).await;
             let mut listed = listed.map_err(failure)?;
             missing_groups.extend(&listed.missing_groups);
-            listed.missing_groups.retain(|group| is_needed(first.layout(), *group, args));
+            listed.missing_groups.retain(|group| needs(first.layout(), *group));
             if !listed.missing_groups.is_empty() {
                 let failure = unavailable(&listed.missing_groups, "nothing was restored");
                 return Err(failure.at("the target cluster"));
@@ -126,6 +130,10 @@ async fn open(client: &Client, group: u32, log: &str) -> Result<copy::Opened, Fa
 
 /// Whether the restore may write to this group. The audit log gets another name, in any group.
 fn is_needed(layout: Layout, group: u32, args: &RestoreArgs) -> bool {
+    if let Some(only) = args.group {
+        // Group 0 records the restore.
+        return group == only || group == 0;
+    }
     let may_hold = |pattern| layout.may_hold(group, &format!("{}{pattern}", args.prefix()));
     args.selects(AUDIT_LOG) || args.logs.iter().any(may_hold)
 }
