@@ -11,7 +11,7 @@ source "$ROOT/ci/rust-tests.sh"
 LINTS=(format shell-lints workflows licences python-lints go-lints typescript-lints lints)
 SHORT=(scripts alerts build rust go python typescript conformance kafka manual faults simulation)
 LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
-  basic-faults installed archive sites recovery swarm soak
+  basic-faults installed archive sites recovery half-alive swarm soak
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades kubernetes dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
@@ -297,6 +297,15 @@ stage_sites() {
 stage_recovery() {
   build_tests
   fault_suite test --plan jepsen/scenarios/recovery.json
+}
+
+stage_half_alive() {
+  build_tests
+  local nodes plan=(--schedule jepsen/scenarios/half-alive.json --install secured --groups 2 --rate 30 --time-limit 30)
+  for nodes in 3 5; do
+    fault_suite test "${plan[@]}" --nodes "$nodes"
+    fault_suite test "${plan[@]}" --nodes "$nodes" --placement
+  done
 }
 
 stage_swarm() {
