@@ -14,6 +14,7 @@ use super::Placement;
 use crate::{member::NodeId, membership::change::Members, peer::restores::VALID_FOR, runtime};
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(10);
 
 /// A map with a proof of this age needs no calls. The renewals of the lease supply such proofs.
 const MAP_AGE: Duration = Duration::from_secs(1);
@@ -82,6 +83,10 @@ impl Placement {
     /// the nodes that answer must do.
     async fn check_restores(&self) {
         let first = self.replicas.first();
+        // A core publishes its members a moment after its start.
+        while first.group().members().nodes.is_empty() {
+            runtime::sleep(POLL).await;
+        }
         let prove_map = async {
             while !first.reader.freshness().catch_up(MAP_AGE, CHECK_WITHIN).await {
                 runtime::sleep(RETRY_PAUSE).await;

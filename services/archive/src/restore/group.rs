@@ -128,7 +128,10 @@ impl Group {
         if let Some(restore) = self.report.restore {
             what += &format!("; it was restored at {}", timestamp(restore.time_ms));
         }
-        Err(Failure::refused(what).advise("quorate status shows the group's state"))
+        Err(Failure::refused(what).advise(
+            "quorate status shows the group's state; if a node can't complete an earlier restore, \
+             stop that node first",
+        ))
     }
 
     fn plan(&self) -> Vec<String> {
