@@ -4,6 +4,7 @@
 //! - `split`, `moves`: changes of groups, with killed commands and with nodes that `crash`.
 //! - `damage`: moves whose sender has a rotten byte.
 //! - `nodes`: nodes that join, fail, restart and leave.
+//! - `restore`: a group is restored in place, and its old majority returns.
 //! - `revocation`: a principal loses its permissions.
 
 mod admin;
@@ -11,6 +12,7 @@ mod crash;
 mod damage;
 mod moves;
 mod nodes;
+mod restore;
 mod revocation;
 mod split;
 
@@ -124,6 +126,14 @@ pub(super) const ALL: &[Operation] = &[
         workload: None,
         course: Course::Scripted,
         run: |context| Box::pin(scripted(context, nodes::remove)),
+    },
+    Operation {
+        name: "restore-group",
+        what: "Pauses a group's majority, restores the group from its survivor, and resumes them.",
+        needs: &[Placement],
+        workload: None,
+        course: Course::Final,
+        run: |context| Box::pin(async { restore::in_place(&Admin::new(context)).await }),
     },
 ];
 
