@@ -188,6 +188,65 @@ func (LinkRole) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
+type RunnerCause int32
+
+const (
+	// There is no problem, or the runner or the node is older than release 0.10.0.
+	RunnerCause_RUNNER_CAUSE_UNSPECIFIED RunnerCause = 0
+	RunnerCause_RUNNER_CAUSE_OTHER       RunnerCause = 1
+	// It can't read these groups of the source, or not all of their logs.
+	RunnerCause_RUNNER_CAUSE_SOURCE_GROUPS RunnerCause = 2
+	// These groups of the copy have no majority.
+	RunnerCause_RUNNER_CAUSE_COPY_GROUPS RunnerCause = 3
+	// At the copy, it lacks `replicate` on some of the link's patterns.
+	RunnerCause_RUNNER_CAUSE_COPY_PERMISSION RunnerCause = 4
+)
+
+// Enum value maps for RunnerCause.
+var (
+	RunnerCause_name = map[int32]string{
+		0: "RUNNER_CAUSE_UNSPECIFIED",
+		1: "RUNNER_CAUSE_OTHER",
+		2: "RUNNER_CAUSE_SOURCE_GROUPS",
+		3: "RUNNER_CAUSE_COPY_GROUPS",
+		4: "RUNNER_CAUSE_COPY_PERMISSION",
+	}
+	RunnerCause_value = map[string]int32{
+		"RUNNER_CAUSE_UNSPECIFIED":     0,
+		"RUNNER_CAUSE_OTHER":           1,
+		"RUNNER_CAUSE_SOURCE_GROUPS":   2,
+		"RUNNER_CAUSE_COPY_GROUPS":     3,
+		"RUNNER_CAUSE_COPY_PERMISSION": 4,
+	}
+)
+
+func (x RunnerCause) Enum() *RunnerCause {
+	p := new(RunnerCause)
+	*p = x
+	return p
+}
+
+func (x RunnerCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RunnerCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_admin_v1_admin_proto_enumTypes[3].Descriptor()
+}
+
+func (RunnerCause) Type() protoreflect.EnumType {
+	return &file_quorate_admin_v1_admin_proto_enumTypes[3]
+}
+
+func (x RunnerCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RunnerCause.Descriptor instead.
+func (RunnerCause) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
 type NodeDuty int32
 
 const (
@@ -224,11 +283,11 @@ func (x NodeDuty) String() string {
 }
 
 func (NodeDuty) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[3].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[4].Descriptor()
 }
 
 func (NodeDuty) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[3]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[4]
 }
 
 func (x NodeDuty) Number() protoreflect.EnumNumber {
@@ -237,7 +296,7 @@ func (x NodeDuty) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeDuty.Descriptor instead.
 func (NodeDuty) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 type MoveReason int32
@@ -298,11 +357,11 @@ func (x MoveReason) String() string {
 }
 
 func (MoveReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[4].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[5].Descriptor()
 }
 
 func (MoveReason) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[4]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[5]
 }
 
 func (x MoveReason) Number() protoreflect.EnumNumber {
@@ -311,7 +370,7 @@ func (x MoveReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MoveReason.Descriptor instead.
 func (MoveReason) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 type MemberGoal_Kind int32
@@ -357,11 +416,11 @@ func (x MemberGoal_Kind) String() string {
 }
 
 func (MemberGoal_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_admin_v1_admin_proto_enumTypes[5].Descriptor()
+	return file_quorate_admin_v1_admin_proto_enumTypes[6].Descriptor()
 }
 
 func (MemberGoal_Kind) Type() protoreflect.EnumType {
-	return &file_quorate_admin_v1_admin_proto_enumTypes[5]
+	return &file_quorate_admin_v1_admin_proto_enumTypes[6]
 }
 
 func (x MemberGoal_Kind) Number() protoreflect.EnumNumber {
@@ -1873,9 +1932,11 @@ type LinkStatus struct {
 	AwaitsCopy bool `protobuf:"varint,31,opt,name=awaits_copy,json=awaitsCopy,proto3" json:"awaits_copy,omitempty"`
 	// When this group's copies become writable, their records and rows continue with the ages that they had at the
 	// source. Otherwise their ages follow from their dates. It is set from format level 15 on.
-	KeepsAges     bool `protobuf:"varint,32,opt,name=keeps_ages,json=keepsAges,proto3" json:"keeps_ages,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepsAges bool `protobuf:"varint,32,opt,name=keeps_ages,json=keepsAges,proto3" json:"keeps_ages,omitempty"`
+	// Only from ListLinks: the patterns on which the caller lacks `replicate`.
+	RefusedPatterns []string `protobuf:"bytes,33,rep,name=refused_patterns,json=refusedPatterns,proto3" json:"refused_patterns,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LinkStatus) Reset() {
@@ -2062,6 +2123,13 @@ func (x *LinkStatus) GetKeepsAges() bool {
 	return false
 }
 
+func (x *LinkStatus) GetRefusedPatterns() []string {
+	if x != nil {
+		return x.RefusedPatterns
+	}
+	return nil
+}
+
 // What a node of the source knows about its mirror.
 type LinkContact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2150,8 +2218,11 @@ type RunnerStatus struct {
 	FormatLevel uint32 `protobuf:"varint,5,opt,name=format_level,json=formatLevel,proto3" json:"format_level,omitempty"`
 	// When the first of its tokens for the two sites expires, in milliseconds since the Unix epoch. 0: it has none.
 	TokenExpiresMs uint64 `protobuf:"varint,6,opt,name=token_expires_ms,json=tokenExpiresMs,proto3" json:"token_expires_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What `problem` is about, and the groups concerned.
+	Cause         RunnerCause `protobuf:"varint,7,opt,name=cause,proto3,enum=quorate.admin.v1.RunnerCause" json:"cause,omitempty"`
+	Groups        []uint32    `protobuf:"varint,8,rep,packed,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunnerStatus) Reset() {
@@ -2224,6 +2295,20 @@ func (x *RunnerStatus) GetTokenExpiresMs() uint64 {
 		return x.TokenExpiresMs
 	}
 	return 0
+}
+
+func (x *RunnerStatus) GetCause() RunnerCause {
+	if x != nil {
+		return x.Cause
+	}
+	return RunnerCause_RUNNER_CAUSE_UNSPECIFIED
+}
+
+func (x *RunnerStatus) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
 }
 
 type Alarm struct {
@@ -4762,7 +4847,7 @@ type SetMemberGoalsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node to add. It has to be running, as for AddLearner.
 	Add *NewMember `protobuf:"bytes,1,opt,name=add,proto3" json:"add,omitempty"`
-	// Nodes whose goals are withdrawn. The groups keep the members that they have at that moment.
+	// Nodes whose goals are withdrawn. The groups keep the members that they have at that moment. Not with placement.
 	Withdraw []uint64 `protobuf:"varint,2,rep,packed,name=withdraw,proto3" json:"withdraw,omitempty"`
 	// The nodes to remove. With `add`, they leave each group in the change that gives the new node its vote. Ids that
 	// group 0 doesn't list are ignored.
@@ -5242,7 +5327,9 @@ type GiveUpRecordsRequest struct {
 	// Refuse if the batch has records at or past this offset.
 	ToOffset uint64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
 	// Nodes that are lost permanently. If they don't answer, their copies are given up too.
-	LostNodes     []uint64 `protobuf:"varint,5,rep,packed,name=lost_nodes,json=lostNodes,proto3" json:"lost_nodes,omitempty"`
+	LostNodes []uint64 `protobuf:"varint,5,rep,packed,name=lost_nodes,json=lostNodes,proto3" json:"lost_nodes,omitempty"`
+	// Required for a table. Its log then begins at `to_offset`, and it keeps all rows.
+	Compact       bool `protobuf:"varint,6,opt,name=compact,proto3" json:"compact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5312,9 +5399,16 @@ func (x *GiveUpRecordsRequest) GetLostNodes() []uint64 {
 	return nil
 }
 
+func (x *GiveUpRecordsRequest) GetCompact() bool {
+	if x != nil {
+		return x.Compact
+	}
+	return false
+}
+
 type GiveUpRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The offset after the placeholders.
+	// The offset after the placeholders, or `to_offset` with `compact`.
 	NextOffset    uint64 `protobuf:"varint,1,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6731,7 +6825,9 @@ type PlacementMap struct {
 	// Sorted by id.
 	Nodes []*PlacedNode `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// From group 1 on, in order. Group 0 is on every node.
-	Groups        []*PlacedGroup `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"`
+	Groups []*PlacedGroup `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"`
+	// The latest restore of each group that has had one.
+	Restores      []*GroupRestore `protobuf:"bytes,7,rep,name=restores,proto3" json:"restores,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6804,6 +6900,13 @@ func (x *PlacementMap) GetNodes() []*PlacedNode {
 func (x *PlacementMap) GetGroups() []*PlacedGroup {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *PlacementMap) GetRestores() []*GroupRestore {
+	if x != nil {
+		return x.Restores
 	}
 	return nil
 }
@@ -7117,7 +7220,9 @@ type GetPlacementResponse struct {
 	// Those in progress, and then those that wait. Empty if every replica is where it belongs.
 	Moves []*MoveStatus `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`
 	// For people: moves that were given up recently, and disks that no move can relieve.
-	Obstacles     []string `protobuf:"bytes,5,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	Obstacles []string `protobuf:"bytes,5,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// The moves among `obstacles`. Empty before release 0.10.0.
+	Abandoned     []*AbandonedMove `protobuf:"bytes,6,rep,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7187,6 +7292,74 @@ func (x *GetPlacementResponse) GetObstacles() []string {
 	return nil
 }
 
+func (x *GetPlacementResponse) GetAbandoned() []*AbandonedMove {
+	if x != nil {
+		return x.Abandoned
+	}
+	return nil
+}
+
+type AbandonedMove struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	To    uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	// The snapshot was damaged at its sender, so the target is not the cause.
+	SenderDamaged bool `protobuf:"varint,3,opt,name=sender_damaged,json=senderDamaged,proto3" json:"sender_damaged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AbandonedMove) Reset() {
+	*x = AbandonedMove{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AbandonedMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AbandonedMove) ProtoMessage() {}
+
+func (x *AbandonedMove) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AbandonedMove.ProtoReflect.Descriptor instead.
+func (*AbandonedMove) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *AbandonedMove) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *AbandonedMove) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *AbandonedMove) GetSenderDamaged() bool {
+	if x != nil {
+		return x.SenderDamaged
+	}
+	return false
+}
+
 type NodeLoad struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -7201,7 +7374,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7213,7 +7386,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7226,7 +7399,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -7278,7 +7451,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7290,7 +7463,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7303,7 +7476,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -7350,7 +7523,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7362,7 +7535,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7375,7 +7548,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -7436,7 +7609,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7448,7 +7621,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7461,7 +7634,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -7564,7 +7737,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7576,7 +7749,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7589,7 +7762,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -7624,7 +7797,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7636,7 +7809,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7649,7 +7822,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -7675,7 +7848,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7687,7 +7860,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7700,7 +7873,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -7708,6 +7881,369 @@ func (x *ChangePlacementResponse) GetMap() *PlacementMap {
 		return x.Map
 	}
 	return nil
+}
+
+type RestoreGroupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Absent: only report, and change nothing.
+	Decision      *RestoreDecision `protobuf:"bytes,2,opt,name=decision,proto3" json:"decision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreGroupRequest) Reset() {
+	*x = RestoreGroupRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreGroupRequest) ProtoMessage() {}
+
+func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
+func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *RestoreGroupRequest) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *RestoreGroupRequest) GetDecision() *RestoreDecision {
+	if x != nil {
+		return x.Decision
+	}
+	return nil
+}
+
+type RestoreDecision struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The generation of the report's `restore`, or 0. If the group was restored since, the call changes nothing.
+	PreviousGeneration uint64 `protobuf:"varint,1,opt,name=previous_generation,json=previousGeneration,proto3" json:"previous_generation,omitempty"`
+	// The node of the report's `survivor`. 0: the group begins without logs.
+	Survivor      uint64 `protobuf:"varint,2,opt,name=survivor,proto3" json:"survivor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreDecision) Reset() {
+	*x = RestoreDecision{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreDecision) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreDecision) ProtoMessage() {}
+
+func (x *RestoreDecision) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreDecision.ProtoReflect.Descriptor instead.
+func (*RestoreDecision) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *RestoreDecision) GetPreviousGeneration() uint64 {
+	if x != nil {
+		return x.PreviousGeneration
+	}
+	return 0
+}
+
+func (x *RestoreDecision) GetSurvivor() uint64 {
+	if x != nil {
+		return x.Survivor
+	}
+	return 0
+}
+
+type RestoreGroupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without a decision: whether the group needs no restore. Only `restore` is set then.
+	HasMajority bool `protobuf:"varint,1,opt,name=has_majority,json=hasMajority,proto3" json:"has_majority,omitempty"`
+	// The usable replica that is furthest ahead.
+	Survivor *Survivor `protobuf:"bytes,2,opt,name=survivor,proto3" json:"survivor,omitempty"`
+	// The nodes whose replicas don't run.
+	LostNodes []uint64 `protobuf:"varint,3,rep,packed,name=lost_nodes,json=lostNodes,proto3" json:"lost_nodes,omitempty"`
+	// For people: why replicas that run can't be used.
+	Obstacles []string `protobuf:"bytes,4,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// The group's latest restore.
+	Restore       *GroupRestore `protobuf:"bytes,5,opt,name=restore,proto3" json:"restore,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreGroupResponse) Reset() {
+	*x = RestoreGroupResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreGroupResponse) ProtoMessage() {}
+
+func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
+func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *RestoreGroupResponse) GetHasMajority() bool {
+	if x != nil {
+		return x.HasMajority
+	}
+	return false
+}
+
+func (x *RestoreGroupResponse) GetSurvivor() *Survivor {
+	if x != nil {
+		return x.Survivor
+	}
+	return nil
+}
+
+func (x *RestoreGroupResponse) GetLostNodes() []uint64 {
+	if x != nil {
+		return x.LostNodes
+	}
+	return nil
+}
+
+func (x *RestoreGroupResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
+func (x *RestoreGroupResponse) GetRestore() *GroupRestore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+// What a replica has after applying its whole Raft log.
+type Survivor struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	NodeId   uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Term     uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	LogIndex uint64                 `protobuf:"varint,3,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"`
+	// It has everything that was acknowledged before this time.
+	CompleteUntilMs uint64 `protobuf:"varint,4,opt,name=complete_until_ms,json=completeUntilMs,proto3" json:"complete_until_ms,omitempty"`
+	Logs            uint64 `protobuf:"varint,5,opt,name=logs,proto3" json:"logs,omitempty"`
+	// For people: its appends, trims and deletions that may never have been committed.
+	Unconfirmed   []string `protobuf:"bytes,6,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Survivor) Reset() {
+	*x = Survivor{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Survivor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Survivor) ProtoMessage() {}
+
+func (x *Survivor) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Survivor.ProtoReflect.Descriptor instead.
+func (*Survivor) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *Survivor) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Survivor) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Survivor) GetLogIndex() uint64 {
+	if x != nil {
+		return x.LogIndex
+	}
+	return 0
+}
+
+func (x *Survivor) GetCompleteUntilMs() uint64 {
+	if x != nil {
+		return x.CompleteUntilMs
+	}
+	return 0
+}
+
+func (x *Survivor) GetLogs() uint64 {
+	if x != nil {
+		return x.Logs
+	}
+	return 0
+}
+
+func (x *Survivor) GetUnconfirmed() []string {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return nil
+}
+
+type GroupRestore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The node with the fork's first replica.
+	NodeId uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Of that replica. The group's replicas with lower generations never run again.
+	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Of the replica on the same node that the fork continues. Absent: it began without logs.
+	SurvivorGeneration *uint64 `protobuf:"varint,4,opt,name=survivor_generation,json=survivorGeneration,proto3,oneof" json:"survivor_generation,omitempty"`
+	// The fork's first entry.
+	FirstIndex    uint64 `protobuf:"varint,5,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
+	TimeMs        uint64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupRestore) Reset() {
+	*x = GroupRestore{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupRestore) ProtoMessage() {}
+
+func (x *GroupRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupRestore.ProtoReflect.Descriptor instead.
+func (*GroupRestore) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *GroupRestore) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *GroupRestore) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *GroupRestore) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *GroupRestore) GetSurvivorGeneration() uint64 {
+	if x != nil && x.SurvivorGeneration != nil {
+		return *x.SurvivorGeneration
+	}
+	return 0
+}
+
+func (x *GroupRestore) GetFirstIndex() uint64 {
+	if x != nil {
+		return x.FirstIndex
+	}
+	return 0
+}
+
+func (x *GroupRestore) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
 }
 
 var File_quorate_admin_v1_admin_proto protoreflect.FileDescriptor
@@ -7833,7 +8369,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x06report\x18\x01 \x01(\v2\x1f.quorate.admin.v1.ServiceReportR\x06report\x12\x1c\n" +
 	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12 \n" +
 	"\fheard_ago_ms\x18\x03 \x01(\x04R\n" +
-	"heardAgoMs\"\xad\x06\n" +
+	"heardAgoMs\"\xd8\x06\n" +
 	"\n" +
 	"LinkStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -7861,7 +8397,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\vawaits_copy\x18\x1f \x01(\bR\n" +
 	"awaitsCopy\x12\x1d\n" +
 	"\n" +
-	"keeps_ages\x18  \x01(\bR\tkeepsAgesB\t\n" +
+	"keeps_ages\x18  \x01(\bR\tkeepsAges\x12)\n" +
+	"\x10refused_patterns\x18! \x03(\tR\x0frefusedPatternsB\t\n" +
 	"\a_age_msB\x11\n" +
 	"\x0f_unconfirmed_msB\x11\n" +
 	"\x0f_skipped_ago_ms\"\xa8\x01\n" +
@@ -7870,14 +8407,16 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\bnone_yet\x18\x02 \x01(\bR\anoneYet\x12&\n" +
 	"\fconfirmed_ms\x18\x03 \x01(\x04H\x00R\vconfirmedMs\x88\x01\x01\x12(\n" +
 	"\x10token_expires_ms\x18\x04 \x01(\x04R\x0etokenExpiresMsB\x0f\n" +
-	"\r_confirmed_ms\"\xe5\x01\n" +
+	"\r_confirmed_ms\"\xb2\x02\n" +
 	"\fRunnerStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x0ebehind_records\x18\x02 \x01(\x04H\x00R\rbehindRecords\x88\x01\x01\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x1b\n" +
 	"\tsilent_ms\x18\x04 \x01(\x04R\bsilentMs\x12!\n" +
 	"\fformat_level\x18\x05 \x01(\rR\vformatLevel\x12(\n" +
-	"\x10token_expires_ms\x18\x06 \x01(\x04R\x0etokenExpiresMsB\x11\n" +
+	"\x10token_expires_ms\x18\x06 \x01(\x04R\x0etokenExpiresMs\x123\n" +
+	"\x05cause\x18\a \x01(\x0e2\x1d.quorate.admin.v1.RunnerCauseR\x05cause\x12\x16\n" +
+	"\x06groups\x18\b \x03(\rR\x06groupsB\x11\n" +
 	"\x0f_behind_records\"\xbc\x01\n" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -8125,7 +8664,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x12AcceptTimeResponse\x12\x1b\n" +
 	"\tagreed_ms\x18\x01 \x01(\x04R\bagreedMs\x12\x19\n" +
 	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\x12\x16\n" +
-	"\x06waited\x18\x03 \x01(\bR\x06waited\"\xbc\x01\n" +
+	"\x06waited\x18\x03 \x01(\bR\x06waited\"\xd6\x01\n" +
 	"\x14GiveUpRecordsRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1f\n" +
@@ -8133,7 +8672,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"fromOffset\x12\x1b\n" +
 	"\tto_offset\x18\x04 \x01(\x04R\btoOffset\x12\x1d\n" +
 	"\n" +
-	"lost_nodes\x18\x05 \x03(\x04R\tlostNodesB\x0e\n" +
+	"lost_nodes\x18\x05 \x03(\x04R\tlostNodes\x12\x18\n" +
+	"\acompact\x18\x06 \x01(\bR\acompactB\x0e\n" +
 	"\f_incarnation\"8\n" +
 	"\x15GiveUpRecordsResponse\x12\x1f\n" +
 	"\vnext_offset\x18\x01 \x01(\x04R\n" +
@@ -8238,14 +8778,15 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x11SplitGroupRequest\x12\x1b\n" +
 	"\tnew_group\x18\x01 \x01(\rR\bnewGroup\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"\x14\n" +
-	"\x12SplitGroupResponse\"\xf2\x01\n" +
+	"\x12SplitGroupResponse\"\xae\x02\n" +
 	"\fPlacementMap\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12\x16\n" +
 	"\x06paused\x18\x03 \x01(\bR\x06paused\x12'\n" +
 	"\x0flast_generation\x18\x04 \x01(\x04R\x0elastGeneration\x122\n" +
 	"\x05nodes\x18\x05 \x03(\v2\x1c.quorate.admin.v1.PlacedNodeR\x05nodes\x125\n" +
-	"\x06groups\x18\x06 \x03(\v2\x1d.quorate.admin.v1.PlacedGroupR\x06groups\"i\n" +
+	"\x06groups\x18\x06 \x03(\v2\x1d.quorate.admin.v1.PlacedGroupR\x06groups\x12:\n" +
+	"\brestores\x18\a \x03(\v2\x1e.quorate.admin.v1.GroupRestoreR\brestores\"i\n" +
 	"\n" +
 	"PlacedNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -8269,13 +8810,18 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"generation\x124\n" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1c.quorate.admin.v1.MoveReasonR\x06reason\x12\x1c\n" +
 	"\tcancelled\x18\x05 \x01(\bR\tcancelled\"\x15\n" +
-	"\x13GetPlacementRequest\"\x81\x02\n" +
+	"\x13GetPlacementRequest\"\xc0\x02\n" +
 	"\x14GetPlacementResponse\x120\n" +
 	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map\x120\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x1a.quorate.admin.v1.NodeLoadR\x05nodes\x123\n" +
 	"\x06groups\x18\x03 \x03(\v2\x1b.quorate.admin.v1.GroupLoadR\x06groups\x122\n" +
 	"\x05moves\x18\x04 \x03(\v2\x1c.quorate.admin.v1.MoveStatusR\x05moves\x12\x1c\n" +
-	"\tobstacles\x18\x05 \x03(\tR\tobstacles\"\xbf\x01\n" +
+	"\tobstacles\x18\x05 \x03(\tR\tobstacles\x12=\n" +
+	"\tabandoned\x18\x06 \x03(\v2\x1f.quorate.admin.v1.AbandonedMoveR\tabandoned\"\\\n" +
+	"\rAbandonedMove\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
+	"\x0esender_damaged\x18\x03 \x01(\bR\rsenderDamaged\"\xbf\x01\n" +
 	"\bNodeLoad\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\tsilent_ms\x18\x02 \x01(\x04H\x00R\bsilentMs\x88\x01\x01\x12\x18\n" +
@@ -8313,7 +8859,38 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12.\n" +
 	"\x04duty\x18\x02 \x01(\x0e2\x1a.quorate.admin.v1.NodeDutyR\x04duty\"K\n" +
 	"\x17ChangePlacementResponse\x120\n" +
-	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map*\x8e\x01\n" +
+	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map\"j\n" +
+	"\x13RestoreGroupRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12=\n" +
+	"\bdecision\x18\x02 \x01(\v2!.quorate.admin.v1.RestoreDecisionR\bdecision\"^\n" +
+	"\x0fRestoreDecision\x12/\n" +
+	"\x13previous_generation\x18\x01 \x01(\x04R\x12previousGeneration\x12\x1a\n" +
+	"\bsurvivor\x18\x02 \x01(\x04R\bsurvivor\"\xe8\x01\n" +
+	"\x14RestoreGroupResponse\x12!\n" +
+	"\fhas_majority\x18\x01 \x01(\bR\vhasMajority\x126\n" +
+	"\bsurvivor\x18\x02 \x01(\v2\x1a.quorate.admin.v1.SurvivorR\bsurvivor\x12\x1d\n" +
+	"\n" +
+	"lost_nodes\x18\x03 \x03(\x04R\tlostNodes\x12\x1c\n" +
+	"\tobstacles\x18\x04 \x03(\tR\tobstacles\x128\n" +
+	"\arestore\x18\x05 \x01(\v2\x1e.quorate.admin.v1.GroupRestoreR\arestore\"\xb6\x01\n" +
+	"\bSurvivor\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
+	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12*\n" +
+	"\x11complete_until_ms\x18\x04 \x01(\x04R\x0fcompleteUntilMs\x12\x12\n" +
+	"\x04logs\x18\x05 \x01(\x04R\x04logs\x12 \n" +
+	"\vunconfirmed\x18\x06 \x03(\tR\vunconfirmed\"\xe5\x01\n" +
+	"\fGroupRestore\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x124\n" +
+	"\x13survivor_generation\x18\x04 \x01(\x04H\x00R\x12survivorGeneration\x88\x01\x01\x12\x1f\n" +
+	"\vfirst_index\x18\x05 \x01(\x04R\n" +
+	"firstIndex\x12\x17\n" +
+	"\atime_ms\x18\x06 \x01(\x04R\x06timeMsB\x16\n" +
+	"\x14_survivor_generation*\x8e\x01\n" +
 	"\vServiceKind\x12\x1c\n" +
 	"\x18SERVICE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11SERVICE_KIND_HTTP\x10\x01\x12\x16\n" +
@@ -8328,7 +8905,13 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\bLinkRole\x12\x19\n" +
 	"\x15LINK_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10LINK_ROLE_SOURCE\x10\x01\x12\x12\n" +
-	"\x0eLINK_ROLE_COPY\x10\x02*H\n" +
+	"\x0eLINK_ROLE_COPY\x10\x02*\xa3\x01\n" +
+	"\vRunnerCause\x12\x1c\n" +
+	"\x18RUNNER_CAUSE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12RUNNER_CAUSE_OTHER\x10\x01\x12\x1e\n" +
+	"\x1aRUNNER_CAUSE_SOURCE_GROUPS\x10\x02\x12\x1c\n" +
+	"\x18RUNNER_CAUSE_COPY_GROUPS\x10\x03\x12 \n" +
+	"\x1cRUNNER_CAUSE_COPY_PERMISSION\x10\x04*H\n" +
 	"\bNodeDuty\x12\x13\n" +
 	"\x0fNODE_DUTY_STORE\x10\x00\x12\x12\n" +
 	"\x0eNODE_DUTY_READ\x10\x01\x12\x13\n" +
@@ -8343,7 +8926,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x10MOVE_REASON_DISK\x10\x05\x12\x17\n" +
 	"\x13MOVE_REASON_BALANCE\x10\x06\x12\x1c\n" +
 	"\x18MOVE_REASON_READ_REPLICA\x10\a\x12\x19\n" +
-	"\x15MOVE_REASON_REQUESTED\x10\b2\xc7\x14\n" +
+	"\x15MOVE_REASON_REQUESTED\x10\b2\xa6\x15\n" +
 	"\fAdminService\x12K\n" +
 	"\x06Status\x12\x1f.quorate.admin.v1.StatusRequest\x1a .quorate.admin.v1.StatusResponse\x12K\n" +
 	"\x06Recent\x12\x1f.quorate.admin.v1.RecentRequest\x1a .quorate.admin.v1.RecentResponse\x12c\n" +
@@ -8367,7 +8950,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"SplitGroup\x12#.quorate.admin.v1.SplitGroupRequest\x1a$.quorate.admin.v1.SplitGroupResponse\x12]\n" +
 	"\fGetPlacement\x12%.quorate.admin.v1.GetPlacementRequest\x1a&.quorate.admin.v1.GetPlacementResponse\x12f\n" +
-	"\x0fChangePlacement\x12(.quorate.admin.v1.ChangePlacementRequest\x1a).quorate.admin.v1.ChangePlacementResponse\x12`\n" +
+	"\x0fChangePlacement\x12(.quorate.admin.v1.ChangePlacementRequest\x1a).quorate.admin.v1.ChangePlacementResponse\x12]\n" +
+	"\fRestoreGroup\x12%.quorate.admin.v1.RestoreGroupRequest\x1a&.quorate.admin.v1.RestoreGroupResponse\x12`\n" +
 	"\rGiveUpRecords\x12&.quorate.admin.v1.GiveUpRecordsRequest\x1a'.quorate.admin.v1.GiveUpRecordsResponse\x12f\n" +
 	"\x0fTriggerSnapshot\x12(.quorate.admin.v1.TriggerSnapshotRequest\x1a).quorate.admin.v1.TriggerSnapshotResponse\x12W\n" +
 	"\n" +
@@ -8396,260 +8980,275 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quorate_admin_v1_admin_proto_rawDescData
 }
 
-var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(ServiceKind)(0),                // 0: quorate.admin.v1.ServiceKind
 	(LinkNotice)(0),                 // 1: quorate.admin.v1.LinkNotice
 	(LinkRole)(0),                   // 2: quorate.admin.v1.LinkRole
-	(NodeDuty)(0),                   // 3: quorate.admin.v1.NodeDuty
-	(MoveReason)(0),                 // 4: quorate.admin.v1.MoveReason
-	(MemberGoal_Kind)(0),            // 5: quorate.admin.v1.MemberGoal.Kind
-	(*Rule)(nil),                    // 6: quorate.admin.v1.Rule
-	(*Token)(nil),                   // 7: quorate.admin.v1.Token
-	(*Principal)(nil),               // 8: quorate.admin.v1.Principal
-	(*CertificateRevocation)(nil),   // 9: quorate.admin.v1.CertificateRevocation
-	(*GetAccessRequest)(nil),        // 10: quorate.admin.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),       // 11: quorate.admin.v1.GetAccessResponse
-	(*ChangeAccessRequest)(nil),     // 12: quorate.admin.v1.ChangeAccessRequest
-	(*AccessOrigin)(nil),            // 13: quorate.admin.v1.AccessOrigin
-	(*ChangeAccessResponse)(nil),    // 14: quorate.admin.v1.ChangeAccessResponse
-	(*ExplainAccessRequest)(nil),    // 15: quorate.admin.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),   // 16: quorate.admin.v1.ExplainAccessResponse
-	(*WhoAmIRequest)(nil),           // 17: quorate.admin.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 18: quorate.admin.v1.WhoAmIResponse
-	(*CallerRules)(nil),             // 19: quorate.admin.v1.CallerRules
-	(*StatusRequest)(nil),           // 20: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 21: quorate.admin.v1.StatusResponse
-	(*ServiceReport)(nil),           // 22: quorate.admin.v1.ServiceReport
-	(*ReportServiceRequest)(nil),    // 23: quorate.admin.v1.ReportServiceRequest
-	(*ReportServiceResponse)(nil),   // 24: quorate.admin.v1.ReportServiceResponse
-	(*ServiceStatus)(nil),           // 25: quorate.admin.v1.ServiceStatus
-	(*LinkStatus)(nil),              // 26: quorate.admin.v1.LinkStatus
-	(*LinkContact)(nil),             // 27: quorate.admin.v1.LinkContact
-	(*RunnerStatus)(nil),            // 28: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 29: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 30: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 31: quorate.admin.v1.RecentResponse
-	(*TopicShare)(nil),              // 32: quorate.admin.v1.TopicShare
-	(*ConsumerShare)(nil),           // 33: quorate.admin.v1.ConsumerShare
-	(*KafkaGateway)(nil),            // 34: quorate.admin.v1.KafkaGateway
-	(*GroupCursors)(nil),            // 35: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 36: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 37: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 38: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 39: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 40: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 41: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 42: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 43: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 44: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 45: quorate.admin.v1.Members
-	(*Member)(nil),                  // 46: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 47: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 48: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 49: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 50: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 51: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 52: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 53: quorate.admin.v1.DrainRequest
-	(*DrainMemberRequest)(nil),      // 54: quorate.admin.v1.DrainMemberRequest
-	(*DrainResponse)(nil),           // 55: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 56: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 57: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 58: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 59: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 60: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 61: quorate.admin.v1.ChangeMembersRequest
-	(*SetMemberGoalsRequest)(nil),   // 62: quorate.admin.v1.SetMemberGoalsRequest
-	(*NewMember)(nil),               // 63: quorate.admin.v1.NewMember
-	(*GetMemberGoalsRequest)(nil),   // 64: quorate.admin.v1.GetMemberGoalsRequest
-	(*GetMemberGoalsResponse)(nil),  // 65: quorate.admin.v1.GetMemberGoalsResponse
-	(*MemberGoal)(nil),              // 66: quorate.admin.v1.MemberGoal
-	(*MembersResponse)(nil),         // 67: quorate.admin.v1.MembersResponse
-	(*AcceptTimeRequest)(nil),       // 68: quorate.admin.v1.AcceptTimeRequest
-	(*AcceptTimeResponse)(nil),      // 69: quorate.admin.v1.AcceptTimeResponse
-	(*GiveUpRecordsRequest)(nil),    // 70: quorate.admin.v1.GiveUpRecordsRequest
-	(*GiveUpRecordsResponse)(nil),   // 71: quorate.admin.v1.GiveUpRecordsResponse
-	(*RaiseLevelRequest)(nil),       // 72: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 73: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 74: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 75: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 76: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 77: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 78: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 79: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 80: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 81: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 82: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 83: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 84: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 85: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 86: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 87: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 88: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 89: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 90: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 91: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 92: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 93: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 94: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 95: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 96: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 97: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 98: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 99: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 100: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 101: quorate.admin.v1.GetPlacementResponse
-	(*NodeLoad)(nil),                // 102: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 103: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 104: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 105: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 106: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 107: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 108: quorate.admin.v1.ChangePlacementResponse
-	(*quoratev1.LogInfo)(nil),       // 109: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 110: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 111: quorate.v1.LeaderHint
+	(RunnerCause)(0),                // 3: quorate.admin.v1.RunnerCause
+	(NodeDuty)(0),                   // 4: quorate.admin.v1.NodeDuty
+	(MoveReason)(0),                 // 5: quorate.admin.v1.MoveReason
+	(MemberGoal_Kind)(0),            // 6: quorate.admin.v1.MemberGoal.Kind
+	(*Rule)(nil),                    // 7: quorate.admin.v1.Rule
+	(*Token)(nil),                   // 8: quorate.admin.v1.Token
+	(*Principal)(nil),               // 9: quorate.admin.v1.Principal
+	(*CertificateRevocation)(nil),   // 10: quorate.admin.v1.CertificateRevocation
+	(*GetAccessRequest)(nil),        // 11: quorate.admin.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),       // 12: quorate.admin.v1.GetAccessResponse
+	(*ChangeAccessRequest)(nil),     // 13: quorate.admin.v1.ChangeAccessRequest
+	(*AccessOrigin)(nil),            // 14: quorate.admin.v1.AccessOrigin
+	(*ChangeAccessResponse)(nil),    // 15: quorate.admin.v1.ChangeAccessResponse
+	(*ExplainAccessRequest)(nil),    // 16: quorate.admin.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),   // 17: quorate.admin.v1.ExplainAccessResponse
+	(*WhoAmIRequest)(nil),           // 18: quorate.admin.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 19: quorate.admin.v1.WhoAmIResponse
+	(*CallerRules)(nil),             // 20: quorate.admin.v1.CallerRules
+	(*StatusRequest)(nil),           // 21: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 22: quorate.admin.v1.StatusResponse
+	(*ServiceReport)(nil),           // 23: quorate.admin.v1.ServiceReport
+	(*ReportServiceRequest)(nil),    // 24: quorate.admin.v1.ReportServiceRequest
+	(*ReportServiceResponse)(nil),   // 25: quorate.admin.v1.ReportServiceResponse
+	(*ServiceStatus)(nil),           // 26: quorate.admin.v1.ServiceStatus
+	(*LinkStatus)(nil),              // 27: quorate.admin.v1.LinkStatus
+	(*LinkContact)(nil),             // 28: quorate.admin.v1.LinkContact
+	(*RunnerStatus)(nil),            // 29: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 30: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 31: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 32: quorate.admin.v1.RecentResponse
+	(*TopicShare)(nil),              // 33: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 34: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 35: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 36: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 37: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 38: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 39: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 40: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 41: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 42: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 43: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 44: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 45: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 46: quorate.admin.v1.Members
+	(*Member)(nil),                  // 47: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 48: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 49: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 50: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 51: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 52: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 53: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 54: quorate.admin.v1.DrainRequest
+	(*DrainMemberRequest)(nil),      // 55: quorate.admin.v1.DrainMemberRequest
+	(*DrainResponse)(nil),           // 56: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 57: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 58: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 59: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 60: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 61: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 62: quorate.admin.v1.ChangeMembersRequest
+	(*SetMemberGoalsRequest)(nil),   // 63: quorate.admin.v1.SetMemberGoalsRequest
+	(*NewMember)(nil),               // 64: quorate.admin.v1.NewMember
+	(*GetMemberGoalsRequest)(nil),   // 65: quorate.admin.v1.GetMemberGoalsRequest
+	(*GetMemberGoalsResponse)(nil),  // 66: quorate.admin.v1.GetMemberGoalsResponse
+	(*MemberGoal)(nil),              // 67: quorate.admin.v1.MemberGoal
+	(*MembersResponse)(nil),         // 68: quorate.admin.v1.MembersResponse
+	(*AcceptTimeRequest)(nil),       // 69: quorate.admin.v1.AcceptTimeRequest
+	(*AcceptTimeResponse)(nil),      // 70: quorate.admin.v1.AcceptTimeResponse
+	(*GiveUpRecordsRequest)(nil),    // 71: quorate.admin.v1.GiveUpRecordsRequest
+	(*GiveUpRecordsResponse)(nil),   // 72: quorate.admin.v1.GiveUpRecordsResponse
+	(*RaiseLevelRequest)(nil),       // 73: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 74: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 75: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 76: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 77: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 78: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 79: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 80: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 81: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 82: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 83: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 84: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 85: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 86: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 87: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 88: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 89: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 90: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 91: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 92: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 93: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 94: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 95: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 96: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 97: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 98: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 99: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 100: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 101: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 102: quorate.admin.v1.GetPlacementResponse
+	(*AbandonedMove)(nil),           // 103: quorate.admin.v1.AbandonedMove
+	(*NodeLoad)(nil),                // 104: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 105: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 106: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 107: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 108: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 109: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 110: quorate.admin.v1.ChangePlacementResponse
+	(*RestoreGroupRequest)(nil),     // 111: quorate.admin.v1.RestoreGroupRequest
+	(*RestoreDecision)(nil),         // 112: quorate.admin.v1.RestoreDecision
+	(*RestoreGroupResponse)(nil),    // 113: quorate.admin.v1.RestoreGroupResponse
+	(*Survivor)(nil),                // 114: quorate.admin.v1.Survivor
+	(*GroupRestore)(nil),            // 115: quorate.admin.v1.GroupRestore
+	(*quoratev1.LogInfo)(nil),       // 116: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 117: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 118: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
-	6,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
-	7,   // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
-	8,   // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
-	8,   // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
-	13,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
-	9,   // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
-	6,   // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	26,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	19,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
-	6,   // 9: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
-	43,  // 10: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	77,  // 11: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	41,  // 12: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	42,  // 13: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	40,  // 14: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	29,  // 15: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	26,  // 16: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	95,  // 17: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	75,  // 18: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
-	25,  // 19: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
+	7,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
+	8,   // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
+	9,   // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
+	9,   // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
+	14,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
+	10,  // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
+	7,   // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
+	27,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	20,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
+	7,   // 9: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
+	44,  // 10: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	78,  // 11: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	42,  // 12: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	43,  // 13: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	41,  // 14: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	30,  // 15: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	27,  // 16: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	96,  // 17: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	76,  // 18: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	26,  // 19: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
 	0,   // 20: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
-	22,  // 21: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
-	22,  // 22: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
+	23,  // 21: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
+	23,  // 22: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
 	2,   // 23: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	28,  // 24: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	27,  // 25: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
+	29,  // 24: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	28,  // 25: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
 	1,   // 26: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
-	37,  // 27: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	38,  // 28: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	39,  // 29: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	35,  // 30: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	32,  // 31: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
-	34,  // 32: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
-	33,  // 33: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
-	36,  // 34: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	109, // 35: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	110, // 36: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	111, // 37: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	74,  // 38: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	45,  // 39: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	44,  // 40: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	46,  // 41: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	46,  // 42: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	51,  // 43: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	52,  // 44: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	46,  // 45: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	53,  // 46: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
-	63,  // 47: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
-	66,  // 48: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
-	45,  // 49: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
-	5,   // 50: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
-	45,  // 51: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	76,  // 52: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	111, // 53: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	86,  // 54: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	89,  // 55: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	92,  // 56: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	96,  // 57: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	97,  // 58: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	3,   // 59: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	98,  // 60: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	99,  // 61: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	4,   // 62: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	95,  // 63: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	102, // 64: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	103, // 65: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	104, // 66: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	99,  // 67: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	106, // 68: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	107, // 69: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	3,   // 70: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	95,  // 71: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	20,  // 72: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	30,  // 73: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	78,  // 74: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	53,  // 75: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	54,  // 76: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
-	56,  // 77: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	57,  // 78: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	59,  // 79: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	60,  // 80: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	61,  // 81: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	62,  // 82: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
-	64,  // 83: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
-	72,  // 84: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	68,  // 85: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
-	90,  // 86: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	93,  // 87: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	100, // 88: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	105, // 89: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	70,  // 90: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
-	80,  // 91: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	82,  // 92: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	84,  // 93: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	10,  // 94: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	12,  // 95: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	15,  // 96: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	17,  // 97: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	23,  // 98: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
-	47,  // 99: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	87,  // 100: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	49,  // 101: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	21,  // 102: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	31,  // 103: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	79,  // 104: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	55,  // 105: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	55,  // 106: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
-	67,  // 107: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	58,  // 108: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	67,  // 109: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	67,  // 110: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	67,  // 111: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	67,  // 112: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
-	65,  // 113: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
-	73,  // 114: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	69,  // 115: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
-	91,  // 116: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	94,  // 117: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	101, // 118: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	108, // 119: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	71,  // 120: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
-	81,  // 121: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	83,  // 122: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	85,  // 123: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	11,  // 124: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	14,  // 125: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	16,  // 126: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	18,  // 127: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	24,  // 128: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
-	48,  // 129: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	88,  // 130: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	50,  // 131: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	102, // [102:132] is the sub-list for method output_type
-	72,  // [72:102] is the sub-list for method input_type
-	72,  // [72:72] is the sub-list for extension type_name
-	72,  // [72:72] is the sub-list for extension extendee
-	0,   // [0:72] is the sub-list for field type_name
+	3,   // 27: quorate.admin.v1.RunnerStatus.cause:type_name -> quorate.admin.v1.RunnerCause
+	38,  // 28: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	39,  // 29: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	40,  // 30: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	36,  // 31: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	33,  // 32: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	35,  // 33: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	34,  // 34: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	37,  // 35: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	116, // 36: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	117, // 37: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	118, // 38: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	75,  // 39: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	46,  // 40: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	45,  // 41: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	47,  // 42: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	47,  // 43: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	52,  // 44: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	53,  // 45: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	47,  // 46: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	54,  // 47: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
+	64,  // 48: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
+	67,  // 49: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
+	46,  // 50: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
+	6,   // 51: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
+	46,  // 52: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	77,  // 53: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	118, // 54: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	87,  // 55: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	90,  // 56: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	93,  // 57: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	97,  // 58: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	98,  // 59: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	115, // 60: quorate.admin.v1.PlacementMap.restores:type_name -> quorate.admin.v1.GroupRestore
+	4,   // 61: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	99,  // 62: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	100, // 63: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	5,   // 64: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	96,  // 65: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	104, // 66: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	105, // 67: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	106, // 68: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	103, // 69: quorate.admin.v1.GetPlacementResponse.abandoned:type_name -> quorate.admin.v1.AbandonedMove
+	100, // 70: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	108, // 71: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	109, // 72: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	4,   // 73: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	96,  // 74: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	112, // 75: quorate.admin.v1.RestoreGroupRequest.decision:type_name -> quorate.admin.v1.RestoreDecision
+	114, // 76: quorate.admin.v1.RestoreGroupResponse.survivor:type_name -> quorate.admin.v1.Survivor
+	115, // 77: quorate.admin.v1.RestoreGroupResponse.restore:type_name -> quorate.admin.v1.GroupRestore
+	21,  // 78: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	31,  // 79: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	79,  // 80: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	54,  // 81: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	55,  // 82: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
+	57,  // 83: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	58,  // 84: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	60,  // 85: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	61,  // 86: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	62,  // 87: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	63,  // 88: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
+	65,  // 89: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
+	73,  // 90: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	69,  // 91: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
+	91,  // 92: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	94,  // 93: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	101, // 94: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	107, // 95: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	111, // 96: quorate.admin.v1.AdminService.RestoreGroup:input_type -> quorate.admin.v1.RestoreGroupRequest
+	71,  // 97: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
+	81,  // 98: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	83,  // 99: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	85,  // 100: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	11,  // 101: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	13,  // 102: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	16,  // 103: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	18,  // 104: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	24,  // 105: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
+	48,  // 106: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	88,  // 107: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	50,  // 108: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	22,  // 109: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	32,  // 110: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	80,  // 111: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	56,  // 112: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	56,  // 113: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
+	68,  // 114: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	59,  // 115: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	68,  // 116: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	68,  // 117: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	68,  // 118: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	68,  // 119: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
+	66,  // 120: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
+	74,  // 121: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	70,  // 122: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
+	92,  // 123: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	95,  // 124: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	102, // 125: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	110, // 126: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	113, // 127: quorate.admin.v1.AdminService.RestoreGroup:output_type -> quorate.admin.v1.RestoreGroupResponse
+	72,  // 128: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
+	82,  // 129: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	84,  // 130: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	86,  // 131: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	12,  // 132: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	15,  // 133: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	17,  // 134: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	19,  // 135: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	25,  // 136: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
+	49,  // 137: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	89,  // 138: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	51,  // 139: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	109, // [109:140] is the sub-list for method output_type
+	78,  // [78:109] is the sub-list for method input_type
+	78,  // [78:78] is the sub-list for extension type_name
+	78,  // [78:78] is the sub-list for extension extendee
+	0,   // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -8678,14 +9277,15 @@ func file_quorate_admin_v1_admin_proto_init() {
 	file_quorate_admin_v1_admin_proto_msgTypes[64].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[69].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[70].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[96].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[99].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[97].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[100].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
 		(*ChangePlacementRequest_Duty)(nil),
 		(*ChangePlacementRequest_Cancel)(nil),
 	}
+	file_quorate_admin_v1_admin_proto_msgTypes[108].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -8693,8 +9293,8 @@ func file_quorate_admin_v1_admin_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   103,
+			NumEnums:      7,
+			NumMessages:   109,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -42,6 +42,7 @@ const (
 	AdminService_SplitGroup_FullMethodName      = "/quorate.admin.v1.AdminService/SplitGroup"
 	AdminService_GetPlacement_FullMethodName    = "/quorate.admin.v1.AdminService/GetPlacement"
 	AdminService_ChangePlacement_FullMethodName = "/quorate.admin.v1.AdminService/ChangePlacement"
+	AdminService_RestoreGroup_FullMethodName    = "/quorate.admin.v1.AdminService/RestoreGroup"
 	AdminService_GiveUpRecords_FullMethodName   = "/quorate.admin.v1.AdminService/GiveUpRecords"
 	AdminService_TriggerSnapshot_FullMethodName = "/quorate.admin.v1.AdminService/TriggerSnapshot"
 	AdminService_MarkDigest_FullMethodName      = "/quorate.admin.v1.AdminService/MarkDigest"
@@ -95,7 +96,7 @@ type AdminServiceClient interface {
 	// Adds, removes or replaces nodes in all groups. It records their goals in one entry of group 0, and the cluster then
 	// changes the groups in the background. A later goal replaces an earlier one, and an AddLearner or ChangeMembers that
 	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. Requires format level 15. With placement,
-	// use ChangePlacement instead.
+	// the goals become duties in the map, and GetPlacement reports the progress.
 	SetMemberGoals(ctx context.Context, in *SetMemberGoalsRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Reports the goals that are not reached yet, and what each waits for. Leader of group 0 only.
 	GetMemberGoals(ctx context.Context, in *GetMemberGoalsRequest, opts ...grpc.CallOption) (*GetMemberGoalsResponse, error)
@@ -115,6 +116,9 @@ type AdminServiceClient interface {
 	GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error)
 	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
 	ChangePlacement(ctx context.Context, in *ChangePlacementRequest, opts ...grpc.CallOption) (*ChangePlacementResponse, error)
+	// Forks a group that has lost its majority, which may lose acknowledged records. It writes one entry in group 0, and
+	// the rest follows in the background. Safe to repeat. Leader of group 0 only. Requires placement and format level 15.
+	RestoreGroup(ctx context.Context, in *RestoreGroupRequest, opts ...grpc.CallOption) (*RestoreGroupResponse, error)
 	// Replaces one batch that has no intact copy by empty records with the header quorate-lost. Refused with CONFLICT if a
 	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's group
 	// only. Needs `operate`, and `trim` on the log. Requires format level 15.
@@ -343,6 +347,16 @@ func (c *adminServiceClient) ChangePlacement(ctx context.Context, in *ChangePlac
 	return out, nil
 }
 
+func (c *adminServiceClient) RestoreGroup(ctx context.Context, in *RestoreGroupRequest, opts ...grpc.CallOption) (*RestoreGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreGroupResponse)
+	err := c.cc.Invoke(ctx, AdminService_RestoreGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) GiveUpRecords(ctx context.Context, in *GiveUpRecordsRequest, opts ...grpc.CallOption) (*GiveUpRecordsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GiveUpRecordsResponse)
@@ -502,7 +516,7 @@ type AdminServiceServer interface {
 	// Adds, removes or replaces nodes in all groups. It records their goals in one entry of group 0, and the cluster then
 	// changes the groups in the background. A later goal replaces an earlier one, and an AddLearner or ChangeMembers that
 	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. Requires format level 15. With placement,
-	// use ChangePlacement instead.
+	// the goals become duties in the map, and GetPlacement reports the progress.
 	SetMemberGoals(context.Context, *SetMemberGoalsRequest) (*MembersResponse, error)
 	// Reports the goals that are not reached yet, and what each waits for. Leader of group 0 only.
 	GetMemberGoals(context.Context, *GetMemberGoalsRequest) (*GetMemberGoalsResponse, error)
@@ -522,6 +536,9 @@ type AdminServiceServer interface {
 	GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error)
 	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
 	ChangePlacement(context.Context, *ChangePlacementRequest) (*ChangePlacementResponse, error)
+	// Forks a group that has lost its majority, which may lose acknowledged records. It writes one entry in group 0, and
+	// the rest follows in the background. Safe to repeat. Leader of group 0 only. Requires placement and format level 15.
+	RestoreGroup(context.Context, *RestoreGroupRequest) (*RestoreGroupResponse, error)
 	// Replaces one batch that has no intact copy by empty records with the header quorate-lost. Refused with CONFLICT if a
 	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's group
 	// only. Needs `operate`, and `trim` on the log. Requires format level 15.
@@ -623,6 +640,9 @@ func (UnimplementedAdminServiceServer) GetPlacement(context.Context, *GetPlaceme
 }
 func (UnimplementedAdminServiceServer) ChangePlacement(context.Context, *ChangePlacementRequest) (*ChangePlacementResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangePlacement not implemented")
+}
+func (UnimplementedAdminServiceServer) RestoreGroup(context.Context, *RestoreGroupRequest) (*RestoreGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestoreGroup not implemented")
 }
 func (UnimplementedAdminServiceServer) GiveUpRecords(context.Context, *GiveUpRecordsRequest) (*GiveUpRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GiveUpRecords not implemented")
@@ -1002,6 +1022,24 @@ func _AdminService_ChangePlacement_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_RestoreGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RestoreGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RestoreGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RestoreGroup(ctx, req.(*RestoreGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_GiveUpRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GiveUpRecordsRequest)
 	if err := dec(in); err != nil {
@@ -1271,6 +1309,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangePlacement",
 			Handler:    _AdminService_ChangePlacement_Handler,
+		},
+		{
+			MethodName: "RestoreGroup",
+			Handler:    _AdminService_RestoreGroup_Handler,
 		},
 		{
 			MethodName: "GiveUpRecords",
