@@ -25,13 +25,23 @@ pub struct Position {
     pub lag: u64,
 }
 
+/// What is known about the reason why entries wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delay {
+    Unexplained,
+    /// They are advancing on the lines to a majority. Checks would only take bandwidth from them.
+    SlowLines,
+    /// Any other known reason.
+    Explained,
+}
+
 /// The state of the group at one tick.
 #[derive(Clone, Copy, Debug)]
 pub enum Seen {
     /// This node leads, and has committed all its entries.
     Idle,
-    /// This node leads, and entries wait. `is_explained`: the reason for a delay is known.
-    Waiting { at: Position, is_explained: bool },
+    /// This node leads, and entries wait.
+    Waiting { at: Position, delay: Delay },
     /// This node does not lead.
     Following { leader_stalls: bool },
 }
@@ -56,14 +66,14 @@ impl Commits {
                 self.unexplained_ticks = 0;
                 self.memory = 0;
             }
-            Seen::Waiting { at, is_explained } => {
+            Seen::Waiting { at, delay } => {
                 self.position = Some(at);
                 let Some(before) = before else { return };
-                self.is_overdue = before.committed == at.committed;
+                self.is_overdue = before.committed == at.committed && delay != Delay::SlowLines;
                 if before != at {
                     self.unexplained_ticks = 0;
                     self.memory = 0;
-                } else if !is_explained {
+                } else if delay == Delay::Unexplained {
                     self.unexplained_ticks = self.unexplained_ticks.saturating_add(1);
                 }
             }
@@ -80,7 +90,8 @@ impl Commits {
         }
     }
 
-    /// Whether nothing was committed since the previous tick, although entries waited.
+    /// Whether nothing was committed since the previous tick, although entries waited, and slow lines
+    /// don't explain that.
     #[must_use]
     pub fn is_overdue(&self) -> bool {
         self.is_overdue
@@ -103,8 +114,8 @@ impl Commits {
 mod tests {
     use super::*;
 
-    fn waiting(committed: u64, lag: u64, is_explained: bool) -> Seen {
-        Seen::Waiting { at: Position { committed: LogIndex(committed), lag }, is_explained }
+    fn waiting(committed: u64, lag: u64, delay: Delay) -> Seen {
+        Seen::Waiting { at: Position { committed: LogIndex(committed), lag }, delay }
     }
 
     /// Whether there is a finding after this many seconds in one state.
@@ -116,18 +127,27 @@ mod tests {
     #[test]
     fn only_an_unexplained_lack_of_any_progress_is_a_stall() {
         let commits = &mut Commits::default();
-        assert!(!after(commits, 600, waiting(1, 9, true)), "overload, or a slow line");
-        assert!(!after(commits, 7, waiting(2, 9, false)), "slow commits");
-        assert!(!after(commits, 7, waiting(2, 8, false)), "a voter catches up");
-        assert!(after(commits, 2, waiting(2, 8, false)));
-        assert!(!after(commits, 1, waiting(3, 8, false)), "a commit ends it");
+        assert!(!after(commits, 600, waiting(1, 9, Delay::Explained)), "overload");
+        assert!(!after(commits, 7, waiting(2, 9, Delay::Unexplained)), "slow commits");
+        assert!(!after(commits, 7, waiting(2, 8, Delay::Unexplained)), "a voter catches up");
+        assert!(after(commits, 2, waiting(2, 8, Delay::Unexplained)));
+        assert!(!after(commits, 1, waiting(3, 8, Delay::Unexplained)), "a commit ends it");
+    }
+
+    #[test]
+    fn entries_on_slow_lines_start_no_checks() {
+        let commits = &mut Commits::default();
+        assert!(!after(commits, 600, waiting(1, 0, Delay::SlowLines)));
+        assert!(!commits.is_overdue());
+        commits.tick(waiting(1, 0, Delay::Explained));
+        assert!(commits.is_overdue());
     }
 
     #[test]
     fn a_stall_counts_for_longer_if_it_recurs_or_is_shared() {
         let commits = &mut Commits::default();
         for (leader_stalls, seconds) in [(false, 60), (true, 2400), (false, 960), (false, 960)] {
-            assert!(after(commits, 9, waiting(1, 0, false)));
+            assert!(after(commits, 9, waiting(1, 0, Delay::Unexplained)));
             assert!(after(commits, seconds - 1, Seen::Following { leader_stalls }), "{seconds}");
             assert!(!commits.is_stalled());
             assert!(!after(commits, 1, Seen::Following { leader_stalls }), "{seconds}");

@@ -7,7 +7,7 @@ use quorate_proto::raft::v1::{PathState, ServiceReport};
 use crate::{
     disk::health::Health,
     fitness::{
-        commits::{Position, Seen},
+        commits::{Delay, Position, Seen},
         group_set,
     },
     member::NodeId,
@@ -35,9 +35,20 @@ impl Observer<'_> {
         }
         let matched = vitals.voters.iter().filter_map(|voter| vitals.matched.get(voter));
         let lag = matched.map(|matched| committed.0.saturating_sub(matched.0)).sum();
-        Seen::Waiting {
-            at: Position { committed, lag },
-            is_explained: self.explains_delay(group, &vitals),
+        Seen::Waiting { at: Position { committed, lag }, delay: self.delay(group, &vitals) }
+    }
+
+    fn delay(&self, group: &Group, vitals: &GroupVitals) -> Delay {
+        let gets_entries =
+            |voter: &NodeId| *voter == group.node_id() || self.client.is_sending_slowly(*voter);
+        let reached: BTreeSet<NodeId> =
+            vitals.voters.iter().copied().filter(gets_entries).collect();
+        if group.is_majority(&reached) {
+            Delay::SlowLines
+        } else if self.explains_delay(group, vitals) {
+            Delay::Explained
+        } else {
+            Delay::Unexplained
         }
     }
 
