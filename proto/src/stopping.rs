@@ -1,7 +1,7 @@
 //! When a node is safe to stop (guarantee G15), for `quorate node drain` and `quorate upgrade check`.
 //!
 //! In each of its groups, the other voters have to be a majority. All of them have to be in service,
-//! and each has to reach a majority without the node, because any of them may have to lead.
+//! and reach each other.
 
 use std::fmt;
 
@@ -41,7 +41,7 @@ pub enum Problem {
     Behind,
     /// See [`Voter::is_unfit`].
     Unfit,
-    /// It can't call this other voter, and reaches no majority.
+    /// It can't call this other voter.
     Unreached(u64),
 }
 
@@ -60,9 +60,9 @@ impl fmt::Display for Problem {
 }
 
 impl Voter {
-    /// Why this voter can't serve, whatever its links are.
+    /// Why this voter can't serve together with the `remaining` ones, while another is stopped.
     #[must_use]
-    pub fn own_problem(&self) -> Option<Problem> {
+    pub fn problem(&self, remaining: &[u64]) -> Option<Problem> {
         // A cause is listed before its symptoms.
         let own = [
             (self.is_stalled, Problem::Stalled),
@@ -72,17 +72,9 @@ impl Voter {
             (self.is_unfit, Problem::Unfit),
             (self.is_behind, Problem::Behind),
         ];
-        own.into_iter().find_map(|(applies, problem)| applies.then_some(problem))
-    }
-
-    /// Why a group with these `voters` can't rely on this one, while the node `stopped` is down.
-    #[must_use]
-    pub fn problem(&self, voters: &[u64], stopped: u64) -> Option<Problem> {
-        let mut remaining = voters.iter().copied().filter(|id| *id != stopped);
-        let reached = remaining.clone().filter(|id| !self.unreached.contains(id)).count();
-        let lacks_majority = reached <= voters.len() / 2;
-        let needed = remaining.find(|id| lacks_majority && self.unreached.contains(id));
-        self.own_problem().or(needed.map(Problem::Unreached))
+        let own = own.into_iter().find_map(|(applies, problem)| applies.then_some(problem));
+        let unreached = self.unreached.iter().find(|node| remaining.contains(node));
+        own.or(unreached.copied().map(Problem::Unreached))
     }
 }
 
@@ -90,12 +82,11 @@ impl Voter {
 #[must_use]
 pub fn why_needed(node: u64, voters: &[Voter]) -> Vec<String> {
     let others = voters.iter().filter(|voter| voter.id != node);
-    let remaining = others.clone().count();
-    let ids: Vec<u64> = voters.iter().map(|voter| voter.id).collect();
+    let remaining: Vec<u64> = others.clone().map(|voter| voter.id).collect();
     let describe =
-        |voter: &Voter| Some(format!("node {} {}", voter.id, voter.problem(&ids, node)?));
+        |voter: &Voter| Some(format!("node {} {}", voter.id, voter.problem(&remaining)?));
     let mut reasons: Vec<String> = others.filter_map(describe).collect();
-    if remaining <= voters.len() / 2 {
+    if remaining.len() <= voters.len() / 2 {
         reasons.push(match voters.len() {
             0 => "there is no cluster yet".to_owned(),
             1 => "there is no other voter".to_owned(),
@@ -141,23 +132,10 @@ mod tests {
     }
 
     #[test]
-    fn of_three_voters_only_the_ends_of_a_broken_link_may_stop() {
+    fn only_the_ends_of_a_broken_link_may_stop() {
         let voters = [well(1), well(2), Voter { unreached: vec![2], ..well(3) }];
         assert_eq!(why_needed(1, &voters), ["node 3 can't reach node 2"]);
         assert_eq!(why_needed(2, &voters), SAFE);
         assert_eq!(why_needed(3, &voters), SAFE);
-    }
-
-    #[test]
-    fn of_five_voters_any_may_stop_while_each_other_one_reaches_a_majority() {
-        let mut voters = [1, 2, 3, 4, 5].map(well);
-        voters[1].unreached = vec![3];
-        voters[2].unreached = vec![2];
-        for node in 1..=5 {
-            assert_eq!(why_needed(node, &voters), SAFE, "node {node}");
-        }
-        voters[2].unreached.push(4);
-        assert_eq!(why_needed(1, &voters), ["node 3 can't reach node 2"]);
-        assert_eq!(why_needed(4, &voters), SAFE);
     }
 }

@@ -135,7 +135,7 @@ impl Placement {
     /// The groups that have none.
     pub async fn can_lose(&self, node: NodeId) -> Result<(), String> {
         let rule = |Surveyed { id: group, voters, .. }: &Surveyed| {
-            let is_ready = |voter: &&Voter| voter.id != node && voter.own_problem().is_none();
+            let is_ready = |voter: &&Voter| voter.id != node && voter.problem(&[]).is_none();
             let ready = voters.iter().filter(is_ready).count();
             let why = format!(
                 "only {ready} of the {} voters of group {group} are up to date and answer",

@@ -230,15 +230,6 @@ fn has_alarm(page: &Overview, node: &Node, name: &str) -> bool {
     page.alarms.iter().any(|alarm| alarm.name == name && alarm.node == Some(node.id))
 }
 
-/// The `members` of a group, apart from those that are known to have no vote.
-fn voters_of(page: &Overview, group: u32, members: &BTreeSet<u64>) -> Vec<u64> {
-    let is_learner = |node: &Node| {
-        node.groups.iter().any(|replica| replica.group == group && replica.role == Role::NoVote)
-    };
-    let voters = page.nodes.iter().filter(|node| members.contains(&node.id) && !is_learner(node));
-    voters.map(|node| node.id).collect()
-}
-
 /// Why the others can't rely on this node while they restart.
 fn of_node(
     page: &Overview,
@@ -253,7 +244,9 @@ fn of_node(
         })
     };
     let own_groups = groups.iter().filter(|(_, members)| members.contains(&node.id));
-    let behind: Vec<u32> = own_groups.clone().map(|(group, _)| *group).filter(is_behind).collect();
+    let partners = own_groups.clone().flat_map(|(_, members)| members).copied();
+    let partners: Vec<u64> = partners.filter(|id| Some(*id) != first).collect();
+    let behind: Vec<u32> = own_groups.map(|(group, _)| *group).filter(is_behind).collect();
     let voter = Voter {
         id: node.id,
         is_down: !node.answers,
@@ -262,18 +255,10 @@ fn of_node(
         is_full: has_alarm(page, node, "disk_full"),
         is_behind: !behind.is_empty(),
         is_unfit: has_alarm(page, node, "node_unfit"),
-        unreached: node.unreached.iter().copied().filter(|id| Some(*id) != first).collect(),
+        unreached: node.unreached.clone(),
     };
     let member = Member::of(node);
-    let in_group = |(group, members): (&u32, &BTreeSet<u64>)| {
-        let voters = voters_of(page, *group, members);
-        voters
-            .iter()
-            .filter(|id| **id != node.id)
-            .find_map(|stopped| voter.problem(&voters, *stopped))
-    };
-    let problem = voter.own_problem().or_else(|| own_groups.clone().find_map(in_group))?;
-    Some(match problem {
+    Some(match voter.problem(&partners)? {
         Problem::Down => Obstacle::Down(member),
         Problem::Stalled => Obstacle::DiskStalled(member),
         Problem::Drained => Obstacle::Drained(member),
@@ -362,8 +347,6 @@ mod tests {
         let drained = Alarm { name: "drained".to_owned(), node: Some(2) };
         assert_eq!(after(healthy(3), |page| page.alarms.push(drained)), ["node_drained"]);
         assert_eq!(after(healthy(3), |page| page.nodes[1].unreached.push(3)), ["node_unreached"]);
-        assert_eq!(after(healthy(5), |page| page.nodes[1].unreached.push(3)), NONE);
-        assert_eq!(after(placed(), |page| page.nodes[3].unreached.push(5)), ["node_unreached"]);
         assert_eq!(after(healthy(3), |page| page.nodes.clear()), ["no_cluster"]);
     }
 
