@@ -89,6 +89,11 @@ impl Group {
                     matched: group.progress.iter().map(|p| (p.node_id, p.matched_index)).collect(),
                 });
             }
+            let is_refused =
+                answers.iter().any(|a| a.status.as_ref().is_err_and(nodes::is_refusal));
+            if is_refused && nodes::answered(&answers).next().is_none() {
+                return Err(nodes::no_answer(&answers));
+            }
             if Instant::now() >= end {
                 return Err(Failure::refused(format!("group {} has no leader", self.number))
                     .advise("quorate status shows which nodes are up; a majority is needed"));

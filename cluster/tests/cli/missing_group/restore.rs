@@ -134,6 +134,21 @@ fn only_an_administrator_restores_a_group_and_only_with_placement() {
 }
 
 #[test]
+fn a_missing_permission_is_not_reported_as_a_missing_leader() {
+    let cluster = Cluster::another(1);
+    cluster.ok(&["log", "create", "l"]);
+    let root = add_root(&cluster);
+    cluster.ok(&["access", "add", "app", "--allow", "read:l"]);
+    let app = cluster.path("app.token").display().to_string();
+    std::fs::write(&app, cluster.ok(&["access", "token", "app"])).unwrap();
+    cluster.ok(&["access", "enforce", "--token-file", &root, "--timeout", "60s"]);
+    let give_up =
+        ["log", "give-up", "l", "--from", "0", "--before", "1", "--yes", "--token-file", &app];
+    let refusal = cluster.fails(&give_up, 1);
+    assert!(refusal.contains("observe"), "{refusal}");
+}
+
+#[test]
 fn the_archive_replaces_a_group_and_neither_it_nor_a_mirror_loses_records() {
     let mut source = Site::of(with_logs(), "");
     let copy = Site::with_groups(1);
