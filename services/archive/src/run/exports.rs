@@ -11,7 +11,7 @@ use futures::{
 };
 use quorate_archive::{Archive, Error, format::Header};
 use quorate_client::{Client, ErrorKind, copy::Export};
-use quorate_kit::{exit::Failure, output::units};
+use quorate_kit::{exit::Failure, output::units, shell};
 use quorate_proto::{
     copy::v1::{Cut, CutEnd, ExportResponse, KnownLog, Open, Opened},
     route::Layout,
@@ -249,7 +249,10 @@ pub fn other_history(archive: &Archive, evidence: &str) -> Problem {
          {evidence}",
         archive.location()
     );
-    let advice = "use quorate restore to get its logs back, and archive this cluster to an empty \
-                  folder or prefix";
+    let advice = format!(
+        "archive this cluster to an empty folder or prefix; if it lacks logs of that archive, \
+         `quorate restore --archive {} --prefix restored/` copies them",
+        shell::word(archive.location())
+    );
     Failure::refused(what).advise(advice).into()
 }
