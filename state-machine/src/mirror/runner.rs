@@ -1,4 +1,4 @@
-//! Who may run a link without `replicate` on all of its patterns.
+//! Decides whether a principal may run a link without `replicate` on all of its patterns.
 //!
 //! A run locks out every other runner of the link, and a request uses up a sequence of the whole
 //! link. So a principal with only some patterns may run it only if that displaces nobody: it has
