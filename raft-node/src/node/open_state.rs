@@ -83,12 +83,14 @@ impl<L: RaftLog + LogSize> Parts<L> {
     }
 
     async fn open_state(&self, replica: ReplicaId) -> io::Result<Arc<GroupState>> {
-        let (id, initial) = (replica.group, self.settings.me.groups);
+        let id = replica.group;
+        let initial = self.settings.me.groups;
         let mut attempt = 1;
         loop {
-            let (data_dir, cache_bytes) =
-                (self.settings.data_dir.clone(), self.settings.tail_cache_bytes);
-            let (options, metrics) = (self.settings.store.clone(), self.metrics.clone());
+            let data_dir = self.settings.data_dir.clone();
+            let cache_bytes = self.settings.tail_cache_bytes;
+            let options = self.settings.store.clone();
+            let metrics = self.metrics.clone();
             let open = move || {
                 if id.0 >= initial || replica.generation > 0 {
                     hosting::make_directory(&data_dir, replica)?;

@@ -129,7 +129,8 @@ impl<L: RaftLog + LogSize> Parts<L> {
         self.host.set_group(replica, Some((self.handler)(Arc::new(gated))));
         self.host.builds().follow(id, group.state().clone());
 
-        let (reserve, rule) = (settings.reserve.clone(), settings.compaction);
+        let reserve = settings.reserve.clone();
+        let rule = settings.compaction;
         let groups = self.layout.clone();
         let heard = contact.clone();
         let heard = move || heard.age().is_some();
@@ -180,7 +181,8 @@ impl<L: RaftLog + LogSize> Parts<L> {
         state: Arc<GroupState>,
         log: L,
     ) -> Result<(Group, CatchingUp), Fatal> {
-        let (settings, id) = (&self.settings, replica.group);
+        let settings = &self.settings;
+        let id = replica.group;
         let first_entry = state.share().and_then(|share| share.first_entry());
         if let Some(first) = state.store().applied().filter(|at| Some(at.index) == first_entry) {
             let continued = log_storage::continue_after(&log, first).await;

@@ -14,8 +14,11 @@ use crate::{
 impl<L: RaftLog + LogSize> Groups<L> {
     /// Starts the tasks that propose commands of their own while the replica leads.
     pub(super) fn start_proposing(&self, replica: &Replica) {
-        let (Parts { edge, metrics, .. }, context) = (&self.parts, &self.context);
-        let (group, proposer, admission) = (replica.group(), &replica.proposer, &context.admission);
+        let Parts { edge, metrics, .. } = &self.parts;
+        let context = &self.context;
+        let group = replica.group();
+        let proposer = &replica.proposer;
+        let admission = &context.admission;
         let retention = retention::run(
             group.clone(),
             proposer.clone(),
