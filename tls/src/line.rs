@@ -4,7 +4,8 @@
 //! at once. Its pings wait behind those bytes too. But the receiver can: on a saturated line, it
 //! spends most of its time waiting for the rest of a frame. While that is so, it sends *reports*:
 //! empty frames of an extension type, which other implementations ignore (RFC 9113, 5.5). A line
-//! that keeps up carries no reports.
+//! that keeps up carries no reports. A node also reports while a request's answer waits for a slow
+//! line to other nodes.
 //!
 //! Both ends note this [`Progress`], from which timeouts count. The HTTP/2 library still sends the
 //! pings, but a [`Line`] decides when the other end is dead, and accepts any byte as a sign of life.
@@ -17,8 +18,8 @@ mod tests;
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::{Arc, Mutex},
-    task::{Context, Poll, ready},
+    sync::{Arc, Mutex, MutexGuard},
+    task::{Context, Poll, Waker, ready},
     time::Duration,
 };
 
@@ -40,17 +41,49 @@ const READ_AHEAD_BYTES: usize = 16 * 1024;
 
 /// When a slow transfer last advanced, in either direction. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Progress(Arc<Mutex<Option<Instant>>>);
+pub struct Progress(Arc<Mutex<Shared>>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    advanced: Option<Instant>,
+    is_report_due: bool,
+    /// The task that reads from the connection.
+    reader: Option<Waker>,
+}
 
 impl Progress {
     /// How long ago that was. `None` if no transfer has been slow.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
-        self.0.lock().expect("nothing panics while holding it").map(|at| at.elapsed())
+        self.shared().advanced.map(|at| at.elapsed())
+    }
+
+    /// Tells the other end that a slow transfer elsewhere, for which it waits, has advanced.
+    pub fn report(&self) {
+        let mut shared = self.shared();
+        shared.is_report_due = true;
+        let reader = shared.reader.take();
+        drop(shared);
+        if let Some(reader) = reader {
+            reader.wake();
+        }
+    }
+
+    /// Whether [`Self::report`] was called since the last check. Its next call wakes `reader`.
+    fn take_report(&self, reader: &Waker) -> bool {
+        let mut shared = self.shared();
+        if shared.reader.as_ref().is_none_or(|known| !known.will_wake(reader)) {
+            shared.reader = Some(reader.clone());
+        }
+        std::mem::take(&mut shared.is_report_due)
     }
 
     fn note(&self) {
-        *self.0.lock().expect("nothing panics while holding it") = Some(Instant::now());
+        self.shared().advanced = Some(Instant::now());
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().expect("nothing panics while holding it")
     }
 }
 
@@ -228,6 +261,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Line<C> {
         }
         if self.incoming.is_within_frame() {
             self.meter.waits();
+        }
+        if self.progress.take_report(cx.waker()) && self.report.is_empty() {
+            self.report = &REPORT;
         }
         if !self.report.is_empty() && self.outgoing.allows_report() {
             // If the buffer is full, the task is woken to try again.

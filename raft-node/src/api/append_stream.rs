@@ -9,24 +9,22 @@ use std::{future::poll_fn, pin::Pin, sync::Arc, time::Duration};
 
 use futures::Stream;
 use quorate_proto::v1::{
-    AppendStreamRequest, AppendStreamResponse, Effect, append_stream_response::Result as Answer,
+    AppendStreamRequest, AppendStreamResponse, append_stream_response::Result as Answer,
 };
-use quorate_state_machine::{
-    command::{Append, Request as _},
-    types::GroupId,
-};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use quorate_state_machine::{command::Append, outcome::Appended};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::{Status, Streaming};
 
 use super::{
     access::{Credentials, GroupRules},
     append::{self, Acknowledge},
-    context::{self, Context, Deadline, LastCall},
+    context::{Context, Deadline, LastCall},
     copies,
     errors::ApiError,
     request_stream::RequestStream,
+    submitted::Submitted,
 };
-use crate::{connections::Backlog, runtime, write::proposer};
+use crate::{connections::Backlog, runtime};
 
 /// Unanswered bytes of one stream. Batches count with their plain size, as in admission.
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
@@ -42,13 +40,12 @@ enum Pending {
     /// Refused before it was submitted.
     Refused(Box<ApiError>),
     /// Waiting for its outcome.
-    Submitted(Submitted),
+    Waiting(Waiting),
 }
 
-struct Submitted {
-    group: GroupId,
+struct Waiting {
+    submitted: Submitted<Vec<Appended>>,
     rules: GroupRules,
-    receiver: oneshot::Receiver<proposer::Answer>,
     deadline: Deadline,
     bytes: usize,
     started: runtime::Instant,
@@ -146,20 +143,12 @@ async fn submit(
     let (group, part) = append::part(context, wire).await?;
     let (bytes, started) = (part.batch.body.plain_len(), runtime::now());
     let rules = GroupRules::of(context, group);
-    let receiver = context.submit(group, caller.asks(Append::one(part)))?;
+    let submitted = context.submit(group, caller.asks(Append::one(part)))?;
     let deadline = match append.timeout_ms {
         0 => longest,
-        ms => Deadline::within(Duration::from_millis(ms).min(longest.left())),
+        ms => Deadline::after_progress(Duration::from_millis(ms).min(longest.left())),
     };
-    Ok(Pending::Submitted(Submitted {
-        group,
-        rules,
-        receiver,
-        deadline,
-        bytes,
-        started,
-        acknowledge,
-    }))
+    Ok(Pending::Waiting(Waiting { submitted, rules, deadline, bytes, started, acknowledge }))
 }
 
 async fn answer(
@@ -169,11 +158,10 @@ async fn answer(
 ) -> Result<quorate_proto::v1::AppendResponse, ApiError> {
     match pending {
         Pending::Refused(error) => Err(*error),
-        Pending::Submitted(submitted) => {
-            let Submitted { group, rules, receiver, deadline, bytes, started, acknowledge } =
-                submitted;
-            let done = deadline
-                .run(context::accept(context, group, receiver, Append::answer), Effect::Unknown);
+        Pending::Waiting(waiting) => {
+            let Waiting { submitted, rules, mut deadline, bytes, started, acknowledge } = waiting;
+            let group = submitted.group;
+            let done = submitted.outcome(context, &mut deadline);
             let done = tokio::select! {
                 biased;
                 done = done => done,

@@ -14,10 +14,9 @@ use quorate_proto::{
     v1::{Effect, ErrorKind, Stamp},
 };
 use quorate_state_machine::{
-    outcome::{Accepted, Outcome},
+    outcome::Outcome,
     types::{GroupId, Incarnation, LogName, LogPoint, ReadLevel},
 };
-use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, metadata::MetadataMap};
 
@@ -33,6 +32,7 @@ use super::{
     receipts::Receipts,
     relay::Relay,
     rosters::Rosters,
+    submitted::Submitted,
 };
 use crate::{
     clock::AgreedClock,
@@ -47,7 +47,6 @@ use crate::{
     write::{
         admission::{Admission, DiskAdmission, Permit},
         levels::Levels,
-        proposer::Answer,
     },
 };
 
@@ -223,6 +222,8 @@ pub(super) use unary;
 pub struct Deadline {
     timeout: Duration,
     started: runtime::Instant,
+    /// The caller's timeout does not include the time on slow lines.
+    allows_slow_lines: bool,
 }
 
 impl Deadline {
@@ -230,22 +231,38 @@ impl Deadline {
     /// slow line, or the default.
     #[must_use]
     pub fn of(metadata: &MetadataMap) -> Self {
-        let header = metadata.get("grpc-timeout");
-        let header = header.or_else(|| metadata.get(quorate_proto::TIMEOUT_AFTER_ARRIVAL));
-        let timeout = header.and_then(|v| parse_timeout(v.to_str().ok()?));
-        timeout.map_or_else(Self::default_for_streams, Self::within)
+        let timeout_in = |header: &str| parse_timeout(metadata.get(header)?.to_str().ok()?);
+        if let Some(timeout) = timeout_in("grpc-timeout") {
+            return Self::within(timeout);
+        }
+        let timeout = timeout_in(quorate_proto::TIMEOUT_AFTER_ARRIVAL);
+        timeout.map_or_else(Self::default_for_streams, Self::after_progress)
     }
 
     /// The deadline of a caller that waits this long.
     #[must_use]
     pub fn within(timeout: Duration) -> Self {
-        Self { timeout: timeout.saturating_sub(margin(timeout)), started: runtime::now() }
+        let timeout = timeout.saturating_sub(margin(timeout));
+        Self { timeout, started: runtime::now(), allows_slow_lines: false }
+    }
+
+    /// The deadline of a caller that waits this long after the last progress on a slow line.
+    #[must_use]
+    pub fn after_progress(timeout: Duration) -> Self {
+        Self { allows_slow_lines: true, ..Self::within(timeout) }
     }
 
     /// The default, also for streams, whose requests have no deadline of their own.
     #[must_use]
     pub fn default_for_streams() -> Self {
-        Self { timeout: DEFAULT_TIMEOUT, started: runtime::now() }
+        Self { timeout: DEFAULT_TIMEOUT, started: runtime::now(), allows_slow_lines: true }
+    }
+
+    /// Notes progress on a slow line.
+    pub(super) fn postpone(&mut self) {
+        if self.allows_slow_lines {
+            self.started = runtime::now();
+        }
     }
 
     /// Whether the caller has sent none, so that it may give up at any time.
@@ -316,8 +333,8 @@ impl Context {
     pub fn submit<A>(
         &self,
         group: GroupId,
-        Authorized { command, .. }: Authorized<A>,
-    ) -> Result<oneshot::Receiver<Answer>, ApiError> {
+        Authorized { command, answer, line }: Authorized<A>,
+    ) -> Result<Submitted<A>, ApiError> {
         if self.stop.is_cancelled() {
             return Err(ApiError::shutting_down());
         }
@@ -332,7 +349,7 @@ impl Context {
         self.access.charge(self, &command)?;
         disk_space::check(&self.disk, replica.group(), &command)?;
         let permit = self.admit(command.plain_len())?;
-        Ok(replica.proposer.submit(command, permit))
+        Ok(Submitted { group, receiver: replica.proposer.submit(command, permit), answer, line })
     }
 
     /// Takes a share of the bytes that may be in flight. Batches count with their plain size.
@@ -349,12 +366,10 @@ impl Context {
         &self,
         group: GroupId,
         command: Authorized<A>,
-        deadline: Deadline,
+        mut deadline: Deadline,
     ) -> Result<(Outcome, A), ApiError> {
-        let answer = command.answer;
         let rules = GroupRules::of(self, group);
-        let receiver = self.submit(group, command)?;
-        let done = deadline.run(accept(self, group, receiver, answer), Effect::Unknown).await;
+        let done = self.submit(group, command)?.outcome(self, &mut deadline).await;
         done.map_err(|error| rules.review(error.in_group(group)))
     }
 
@@ -385,33 +400,6 @@ impl Context {
     }
 }
 
-/// Waits for an answer and splits acceptance from refusal.
-///
-/// # Errors
-/// The write's failure, or the state machine's refusal.
-pub async fn accept<A>(
-    context: &Context,
-    group: GroupId,
-    receiver: oneshot::Receiver<Answer>,
-    answer: fn(Accepted) -> Option<A>,
-) -> Result<(Outcome, A), ApiError> {
-    let outcome = receiver.await.map_err(|_| ApiError::write_lost("its core is gone"))?;
-    let outcome = outcome.map_err(|failure| ApiError::from(failure).in_group(group))?;
-    match &outcome.result {
-        Ok(accepted) => {
-            let answer =
-                answer(accepted.clone()).expect("apply returns its command's type of answer");
-            Ok((outcome, answer))
-        }
-        Err(refused) => Err(super::sites::name_writer(
-            context,
-            group,
-            refused,
-            errors::refused(group, &outcome, refused),
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -429,6 +417,20 @@ mod tests {
             assert_eq!(left(timeout), expected, "{timeout}");
         }
         assert_eq!(Deadline::of(&MetadataMap::new()).timeout, DEFAULT_TIMEOUT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn progress_postpones_no_timeout_that_grpc_enforces() {
+        for (header, left_ms) in
+            [("grpc-timeout", 900), (quorate_proto::TIMEOUT_AFTER_ARRIVAL, 2_900)]
+        {
+            let mut metadata = MetadataMap::new();
+            metadata.insert(header, "3S".parse().unwrap());
+            let mut deadline = Deadline::of(&metadata);
+            runtime::sleep(Duration::from_secs(2)).await;
+            deadline.postpone();
+            assert_eq!(deadline.left().as_millis(), left_ms, "{header}");
+        }
     }
 
     #[test]

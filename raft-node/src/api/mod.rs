@@ -3,6 +3,7 @@
 //!
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
 //! - `cluster_check`, `entrance`, `append_limit`, `context`: what every call passes through.
+//! - `submitted`: the wait for a command's outcome.
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
@@ -65,6 +66,7 @@ mod sites;
 mod split_guard;
 mod splits;
 mod status;
+pub mod submitted;
 mod tables;
 mod topic_shares;
 #[cfg(feature = "planted")]

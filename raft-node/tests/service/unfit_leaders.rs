@@ -109,11 +109,15 @@ async fn with_a_log(cluster: &Cluster) -> usize {
     leader
 }
 
-/// Appends a record that hardly compresses. The task returns whether it was acknowledged.
+/// It compresses to no less than half.
+fn incompressible(bytes: usize) -> String {
+    (0..bytes / 32).map(|_| uuid::Uuid::new_v4().simple().to_string()).collect()
+}
+
+/// The task returns whether the record was acknowledged.
 fn append_large(cluster: &Cluster, n: usize, bytes: usize) -> Task<bool> {
     let mut logs = cluster.logs(n);
-    let words = (0..bytes / 32).map(|_| uuid::Uuid::new_v4().simple().to_string());
-    let value: String = words.collect();
+    let value = incompressible(bytes);
     runtime::spawn(async move {
         append_if(&mut logs, "a", &[&value], AppendConditions::default()).await.is_ok()
     })
@@ -181,6 +185,28 @@ async fn a_large_entry_on_a_slow_line_commits_and_moves_no_leader() {
     assert!(!slow.is_finished());
     assert!(slow.await.unwrap());
     assert_eq!(term(&cluster, leader).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_wait_for_a_slow_line_between_the_nodes_and_send_nothing_twice() {
+    let (cluster, network) = on_a_network().await;
+    let leader = with_a_log(&cluster).await;
+    let timeout = Duration::from_secs(6);
+    let client = super::splits::sdk(&cluster).with_timeout(timeout);
+    let producer = client.producer("a").delivery_timeout(Some(timeout)).open().await.unwrap();
+    network.lock().per_byte = Duration::from_micros(50);
+    let began = runtime::now();
+    let batch = quorate_client::Batch::of([incompressible(220_000)]).unwrap();
+    let (single, produced) = tokio::join!(client.append("a", [incompressible(220_000)]), async {
+        producer.append_batch(batch).await?.await
+    });
+    assert!(!single.unwrap().deduplicated && !produced.unwrap().deduplicated);
+    assert!(began.elapsed() > timeout);
+    network.lock().per_byte = Duration::ZERO;
+    assert_eq!(
+        read(&mut cluster.logs(leader), all("a", Level::Linearizable)).await.unwrap().0.len(),
+        2
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

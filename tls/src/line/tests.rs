@@ -62,6 +62,20 @@ async fn only_frames_that_arrive_slowly_are_progress() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_requested_report_wakes_an_idle_line() {
+    let Ends { mut line, mut other } = Ends::new().await;
+    let progress = line.progress().clone();
+    tokio::spawn(async move { line.read_u8().await });
+    for _ in 0..2 {
+        let mut sent = [0; REPORT.len()];
+        timeout(SECOND, other.read_exact(&mut sent)).await.unwrap_err();
+        progress.report();
+        timeout(SECOND, other.read_exact(&mut sent)).await.unwrap().unwrap();
+        assert_eq!(sent, REPORT);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_report_interrupts_no_frame_and_no_block_of_headers() {
     let block = [frame(1, 0, 5), frame(9, 4, 5)].concat();
     for cut in 1..block.len() {

@@ -5,6 +5,7 @@ use quorate_proto::{
     v1::{ErrorKind, ErrorReason},
 };
 use quorate_state_machine::access::PrincipalName;
+use quorate_tls::line::Progress;
 use quorate_tls::presented::{CertificateId, Presented};
 use sha2::{Digest, Sha256};
 use tonic::{Extensions, Request, metadata::MetadataMap};
@@ -34,6 +35,8 @@ pub struct Credentials {
     /// The certificate that this principal has presented to the caller.
     acting_for_certificate: Option<Result<Presented, ()>>,
     pub(super) relayed: Option<Relayed>,
+    /// The line on which the call has arrived, if that is a real connection.
+    pub(super) line: Option<Progress>,
 }
 
 fn not_authenticated(why: &str) -> ApiError {
@@ -70,7 +73,9 @@ impl Credentials {
         if let Some(known) = extensions.get::<Self>() {
             return known.clone();
         }
-        let peer = extensions.get::<ClientInfo>().map(|info| info.peer.clone());
+        let connection = extensions.get::<ClientInfo>();
+        let peer = connection.map(|info| info.peer.clone());
+        let line = connection.map(|info| info.progress.clone());
         let token = metadata.get("authorization").map(|header| {
             let header = header.to_str().map_err(drop)?;
             let (scheme, token) = header.split_once(' ').ok_or(())?;
@@ -86,7 +91,7 @@ impl Credentials {
             .map(|header| header.to_str().map_err(drop)?.parse::<Presented>().map_err(drop));
         let began = token.is_some().then(runtime::now);
         let relayed = Relayed::of(metadata);
-        Self { peer, began, token, acting_for, acting_for_certificate, relayed }
+        Self { peer, began, token, acting_for, acting_for_certificate, relayed, line }
     }
 
     pub(super) fn peer(&self) -> Option<&Peer> {

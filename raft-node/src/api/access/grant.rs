@@ -174,7 +174,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         audit: Some(audit::record(&by, None, &table, &changes, &[], table.enforced, now_ms)),
         changes: revocation::rows(&table, &changes, &[], group.state().level(), now_ms)?,
     };
-    let command = Authorized { command: change.into(), answer: Some };
+    let command = Authorized { command: change.into(), answer: Some, line: None };
     context.execute(GroupId(0), command, Deadline::within(CHANGE)).await?;
     Ok(false)
 }

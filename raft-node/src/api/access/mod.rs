@@ -51,6 +51,7 @@ use quorate_state_machine::{
     command::{self, Command},
     outcome::Accepted,
 };
+use quorate_tls::line::Progress;
 use quorate_tls::presented::CertificateId;
 use tokio::sync::Notify;
 use tonic::Request;
@@ -114,6 +115,7 @@ pub struct Caller {
     certificate: Option<CertificateId>,
     /// Set if another node has relayed the call.
     pub(super) relayed: Option<Relayed>,
+    line: Option<Progress>,
 }
 
 /// A command from an authorized caller.
@@ -122,11 +124,13 @@ pub struct Authorized<A> {
     pub(super) command: Command,
     /// Takes the command's answer out of its outcome.
     pub(super) answer: fn(Accepted) -> Option<A>,
+    /// The caller's line, if it has one.
+    pub(super) line: Option<Progress>,
 }
 
 impl Caller {
     fn unrestricted(shown: Option<PrincipalName>) -> Self {
-        Self { principal: None, shown, token: None, certificate: None, relayed: None }
+        Self { principal: None, shown, token: None, certificate: None, relayed: None, line: None }
     }
 
     /// Adds how its call has arrived.
@@ -134,6 +138,7 @@ impl Caller {
         Self {
             certificate: credentials.certificate_id(),
             relayed: credentials.relayed.clone(),
+            line: credentials.line.clone(),
             ..self
         }
     }
@@ -158,7 +163,7 @@ impl Caller {
             }
             None => command,
         };
-        Authorized { command, answer: R::answer }
+        Authorized { command, answer: R::answer, line: self.line.clone() }
     }
 
     /// Its name. `None` if authentication isn't required.
@@ -375,6 +380,7 @@ impl Access {
                 token: credentials.token(),
                 certificate: None,
                 relayed: None,
+                line: None,
             }),
         }
     }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use quorate_proto::{
     copy::v1::{self as wire, CopyRequest, CopyResponse},
-    v1::{Effect, StoredBatch},
+    v1::StoredBatch,
 };
 use quorate_state_machine::{
     access::PrincipalName,
@@ -18,7 +18,6 @@ use quorate_state_machine::{
     table::Rows,
     types::{GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
 };
-use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
 
 use super::{cursors, mirror, past, ties};
@@ -26,13 +25,15 @@ use crate::{
     api::{
         access::{Authorized, Credentials},
         append, attributes,
-        context::{Context, Deadline, accept},
+        context::{Context, Deadline},
         cursors::at_most,
         errors::ApiError,
         intake::{self, Intake, Sent},
-        levels, read, retention, tables,
+        levels, read, retention,
+        submitted::Submitted,
+        tables,
     },
-    write::{admission::Permit, proposer::Answer},
+    write::admission::Permit,
 };
 
 /// Requests of one stream that may be in flight. The node's admission bounds their bytes.
@@ -66,20 +67,15 @@ pub(super) fn serve(
     let answers = submitted.map(move |submitted| {
         let context = context.clone();
         async move {
-            let (group, receiver) = submitted?;
-            let answer = accept(&context, group, receiver, |_| Some(()));
-            let (outcome, ()) =
-                Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
+            let mut deadline = Deadline::default_for_streams();
+            let (outcome, ()) = submitted?.outcome(&context, &mut deadline).await?;
             Ok(CopyResponse { log_index: outcome.at.index.0, accepts_packed: true })
         }
     });
     answers.buffered(IN_FLIGHT).boxed()
 }
 
-async fn submit(
-    import: &Import,
-    request: CopyRequest,
-) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
+async fn submit(import: &Import, request: CopyRequest) -> Result<Submitted<()>, ApiError> {
     let Import { context, credentials, packable } = import;
     let caller = context
         .access
@@ -134,7 +130,7 @@ async fn propose<A>(
     command: Authorized<A>,
     level: FormatLevel,
     reserved: Option<Permit>,
-) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
+) -> Result<Submitted<()>, ApiError> {
     // Tiny batches take more space in an entry than on the wire.
     check_size(Command::encoded_len(&command.command), MAX_MULTI_BYTES)?;
     let what = match level {
@@ -146,7 +142,7 @@ async fn propose<A>(
     };
     levels::needs(context, group, level, what).await?;
     drop(reserved);
-    Ok((group, context.submit(group, command)?))
+    Ok(context.submit(group, command)?.without_answer())
 }
 
 fn check_size(bytes: usize, limit: usize) -> Result<(), ApiError> {

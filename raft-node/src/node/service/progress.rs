@@ -39,11 +39,7 @@ impl Observer<'_> {
     }
 
     fn delay(&self, group: &Group, vitals: &GroupVitals) -> Delay {
-        let gets_entries =
-            |voter: &NodeId| *voter == group.node_id() || self.client.is_sending_slowly(*voter);
-        let reached: BTreeSet<NodeId> =
-            vitals.voters.iter().copied().filter(gets_entries).collect();
-        if group.is_majority(&reached) {
+        if self.client.is_replicating_slowly(group) {
             Delay::SlowLines
         } else if self.explains_delay(group, vitals) {
             Delay::Explained

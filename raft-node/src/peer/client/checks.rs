@@ -1,6 +1,6 @@
 //! The calls that check the paths to a peer's port (`crate::fitness`).
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use quorate_proto::raft::v1::{self as pb, control_frame::Request, control_reply_frame::Reply};
@@ -10,6 +10,7 @@ use super::{CallError, PeerClient};
 use crate::{
     member::NodeId,
     peer::transport::{PeerAddress, PeerTransport},
+    raft::group::Group,
 };
 
 /// More than a jumbo frame, and little enough for a slow line that is busy.
@@ -48,5 +49,21 @@ impl PeerClient {
     #[must_use]
     pub fn is_sending_slowly(&self, to: NodeId) -> bool {
         self.transport.append_progress_age(to).is_some_and(|age| age < self.options.append_deadline)
+    }
+
+    /// Whether entries of a group that this node leads wait for a commit, and are advancing on slow
+    /// lines to a majority.
+    #[must_use]
+    pub fn is_replicating_slowly(&self, group: &Group) -> bool {
+        let vitals = group.vitals();
+        let has_all = |voter: NodeId| vitals.matched.get(&voter) >= Some(&vitals.last_log_index);
+        let mut voters = vitals.voters.iter().copied();
+        let gets_entries = |voter: &NodeId| {
+            *voter == group.node_id() || has_all(*voter) || self.is_sending_slowly(*voter)
+        };
+        let reached: BTreeSet<NodeId> = voters.clone().filter(gets_entries).collect();
+        vitals.commit_index < vitals.last_log_index
+            && group.is_majority(&reached)
+            && voters.any(|voter| !has_all(voter) && self.is_sending_slowly(voter))
     }
 }
