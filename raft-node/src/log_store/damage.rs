@@ -133,13 +133,16 @@ impl LogStore {
 }
 
 impl GroupLog {
-    /// The index of the last entry in a damaged segment that can't be read. Blocks.
+    /// The index of the last entry that is known to be unreadable. Blocks.
     #[must_use]
     pub fn last_damaged_entry(&self) -> Option<u64> {
         let suspects: Vec<u64> = {
             let table = self.group.table();
-            let segment = |index| table.slot(index).and_then(|slot| slot.segment.as_deref());
-            let is_suspect = |index: &u64| segment(*index).is_some_and(Segment::is_damaged);
+            let is_suspect = |index: &u64| {
+                table.slot(*index).is_some_and(|slot| {
+                    slot.is_stand_in() || slot.segment.as_deref().is_some_and(Segment::is_damaged)
+                })
+            };
             (table.first()..table.end()).filter(is_suspect).collect()
         };
         suspects.into_iter().rfind(|index| self.read(*index, index + 1, u64::MAX).is_err())

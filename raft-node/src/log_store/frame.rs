@@ -26,6 +26,9 @@ pub const FRAME_HEADER: usize = 1 + 1 + 4 + 8 + 8 + 4 + 4;
 
 const _: () = assert!(BATCH_HEADER <= BLOCK, "recovery finds a batch by its first block");
 
+/// Set in an entry's kind if the frame has no payload, because it stands in for a damaged entry.
+pub const UNREADABLE: u8 = 0x80;
+
 const MAGIC: u32 = 0x5152_4c42;
 
 /// `n` rounded up to whole blocks.

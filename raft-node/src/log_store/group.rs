@@ -15,7 +15,7 @@ use quorate_state_machine::store::Logged;
 use tokio::sync::oneshot;
 
 use super::{
-    frame::FRAME_HEADER,
+    frame::{FRAME_HEADER, UNREADABLE},
     read::{Found, Wanted},
     shared::{Op, Shared},
     state::{GroupLogState, Point, VoteRecord},
@@ -27,7 +27,7 @@ use crate::disk::activity::Operation;
 pub struct RawEntry {
     pub term: u64,
     pub index: u64,
-    /// Opaque here.
+    /// Opaque here, and below 128.
     pub kind: u8,
     /// Opaque here.
     pub payload: Bytes,
@@ -112,6 +112,7 @@ impl GroupLog {
                 entry.index,
                 entry.term
             );
+            assert_eq!(entry.kind & UNREADABLE, 0, "only the log itself makes stand-ins");
             bytes += entry.payload.len() as u64;
             let payload = entry.payload.clone();
             let serial = table.push_cached(entry.index, entry.term, entry.kind, payload);
@@ -234,7 +235,12 @@ impl GroupLog {
         let table = self.group.table();
         let entry = |index| {
             let slot = table.slot(index).expect("within the table");
-            RawEntry { term: slot.term, index, kind: slot.kind, payload: Bytes::new() }
+            RawEntry {
+                term: slot.term,
+                index,
+                kind: slot.kind & !UNREADABLE,
+                payload: Bytes::new(),
+            }
         };
         (from.max(table.first())..to.min(table.end())).map(entry).collect()
     }
@@ -260,7 +266,7 @@ impl GroupLog {
     #[must_use]
     pub fn locate(&self, (term, index): Point, payload: &Bytes) -> Option<Logged> {
         let table = self.group.table();
-        let slot = table.slot(index).filter(|slot| slot.term == term)?;
+        let slot = table.slot(index).filter(|slot| slot.term == term && !slot.is_stand_in())?;
         assert_eq!(slot.length as usize, payload.len(), "a term and an index identify an entry");
         let (segment, at) = (slot.segment.clone()?, slot.at + FRAME_HEADER as u32);
         Some(Logged { payload: payload.clone(), segment, at })

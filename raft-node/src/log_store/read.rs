@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 
 use super::{
-    frame::{BLOCK, Kind, parse_frame},
+    frame::{BLOCK, Kind, UNREADABLE, parse_frame},
     group::RawEntry,
     segment::Segment,
     table::Slot,
@@ -19,12 +19,14 @@ const AT_ONCE: u64 = 1 << 20;
 const GAP: u64 = 4 * BLOCK as u64;
 
 /// Where an entry's payload is.
+#[derive(Clone)]
 enum Source {
     Memory(Bytes),
     Disk { segment: Arc<Segment>, at: u64, end: u64 },
 }
 
 /// An entry to read. It holds its segment, so that the file is not used again meanwhile.
+#[derive(Clone)]
 pub(super) struct Wanted {
     index: u64,
     term: u64,
@@ -80,11 +82,43 @@ impl Found {
     /// # Errors
     /// A disk error, or damaged data. A wrong entry is never returned.
     pub fn read(self) -> io::Result<Vec<RawEntry>> {
+        for Wanted { index, kind, source, .. } in &self.wanted {
+            if let Source::Disk { segment, .. } = source
+                && kind & UNREADABLE != 0
+            {
+                let what = format!("entry {index} of group {} is damaged", self.group);
+                let error = io::Error::new(io::ErrorKind::InvalidData, what);
+                segment.note_failure(&error);
+                return Err(error);
+            }
+        }
         entries(self.group, self.wanted)
     }
 }
 
-/// Reads the entries, in order.
+/// Like [`entries`], with a stand-in for each damaged entry.
+///
+/// # Errors
+/// A failure that says nothing about the data.
+pub(super) fn entries_or_stand_ins(group: u32, wanted: Vec<Wanted>) -> io::Result<Vec<RawEntry>> {
+    match entries(group, wanted.clone()) {
+        Err(error) if super::is_damage(&error) => {}
+        read => return read,
+    }
+    let mut out = Vec::with_capacity(wanted.len());
+    for one in wanted {
+        let Wanted { term, index, kind, .. } = one;
+        match entries(group, vec![one]) {
+            Err(error) if super::is_damage(&error) => {
+                out.push(RawEntry { term, index, kind: kind | UNREADABLE, payload: Bytes::new() });
+            }
+            read => out.extend(read?),
+        }
+    }
+    Ok(out)
+}
+
+/// Reads the entries, in order. Stand-ins are returned as they are stored.
 ///
 /// # Errors
 /// A disk error, or damaged data. A wrong entry is never returned.

@@ -4,12 +4,16 @@
 //! It may then be unable to purge. Segments are freed in order, so its entries would keep all that
 //! the other groups write later. The log stays within its retention, a few segments, and three
 //! times the resting entries.
+//!
+//! A damaged entry can't be copied. It is replaced by a *stand-in*, which keeps its index and its
+//! term, and which fails every read as the entry did.
 
 use std::{io, sync::atomic::Ordering};
 
 use super::{
     frame::{BATCH_HEADER, frame_len},
     read::{self, Wanted},
+    table::Slot,
     tidy::HELD_BEFORE_COPYING,
     writer::{Piece, Writer},
 };
@@ -51,11 +55,7 @@ impl Writer {
             && !self.shared.lacks_spare.load(Ordering::Relaxed)
         {
             let space = self.usable_bytes().saturating_sub(self.at);
-            let pieces = match self.oldest_resting(end - self.at, space) {
-                // The segment stays until the damaged entry is purged.
-                Err(error) if super::is_damage(&error) => Vec::new(),
-                pieces => pieces?,
-            };
+            let pieces = self.oldest_resting(end - self.at, space)?;
             let moved = if pieces.is_empty() {
                 self.copy_forward(space)?
             } else {
@@ -76,20 +76,33 @@ impl Writer {
         let mut bytes = BATCH_HEADER as u64;
         for (number, highest) in highest {
             let group = self.shared.group(number);
-            let mut wanted = Vec::new();
-            let mut serials = Vec::new();
             let table = group.table();
-            for (index, slot) in table.slots_in(oldest, highest) {
+            let fits = |(_, slot): &(u64, &Slot)| {
                 let with_it = bytes + slot.frame_bytes() as u64;
-                if bytes >= enough || with_it > space {
-                    break;
+                let fits = bytes < enough && with_it <= space;
+                if fits {
+                    bytes = with_it;
                 }
-                bytes = with_it;
-                wanted.push(Wanted::new(index, slot, table.payload(index)));
-                serials.push(slot.serial);
-            }
+                fits
+            };
+            let slots = table.slots_in(oldest, highest);
+            // After a gap, only the last unreadable entry has its true term (`gap`). A restart must
+            // never take an earlier one for the last.
+            let slots: Vec<_> = if oldest.is_damaged() {
+                let all: Vec<_> = slots.collect();
+                let mut last: Vec<_> = all.into_iter().rev().take_while(fits).collect();
+                last.reverse();
+                last
+            } else {
+                slots.take_while(fits).collect()
+            };
+            let want =
+                |&(index, slot): &(u64, &Slot)| Wanted::new(index, slot, table.payload(index));
+            let wanted = slots.iter().map(want).collect();
+            let serials: Vec<u32> = slots.iter().map(|(_, slot)| slot.serial).collect();
             drop(table);
-            for (entry, serial) in read::entries(number, wanted)?.into_iter().zip(serials) {
+            let entries = read::entries_or_stand_ins(number, wanted)?;
+            for (entry, serial) in entries.into_iter().zip(serials) {
                 pieces.push(Piece::entry(&group, entry, serial));
             }
         }

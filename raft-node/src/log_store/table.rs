@@ -9,7 +9,11 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{frame::frame_len, segment::Segment, state::GroupLogState};
+use super::{
+    frame::{UNREADABLE, frame_len},
+    segment::Segment,
+    state::GroupLogState,
+};
 
 /// An entry without its payload.
 pub(super) struct Slot {
@@ -31,6 +35,11 @@ impl Slot {
     /// Size of its frame, bytes.
     pub fn frame_bytes(&self) -> usize {
         frame_len(self.length as usize)
+    }
+
+    /// Whether its frame only stands in for a damaged one.
+    pub fn is_stand_in(&self) -> bool {
+        self.kind & UNREADABLE != 0
     }
 
     /// Position in the node's log as a whole, to compute distances.

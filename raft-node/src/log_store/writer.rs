@@ -20,7 +20,9 @@ use super::{
     durability::{Durability, Method},
     end_marker::EndMarker,
     evict::Evictions,
-    frame::{BATCH_HEADER, BLOCK, BatchHeader, Frame, Kind, blocks, frame_len, put_frame},
+    frame::{
+        BATCH_HEADER, BLOCK, BatchHeader, Frame, Kind, UNREADABLE, blocks, frame_len, put_frame,
+    },
     group::{Done, Group, RawEntry},
     prepare::Preparer,
     segment::{self, Header, Segment},
@@ -362,6 +364,10 @@ impl Writer {
                     if let Some(slot) = table.slot_mut(index)
                         && slot.serial == piece.serial
                     {
+                        if piece.frame.entry_kind & UNREADABLE != 0 {
+                            slot.kind = piece.frame.entry_kind;
+                            slot.length = 0;
+                        }
                         assert_eq!(
                             (slot.term, slot.length as usize),
                             (piece.frame.term, piece.payload.len()),

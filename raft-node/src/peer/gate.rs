@@ -1,12 +1,13 @@
 //! Stands between a leader's messages and a group. It records contact with the leader, and holds
 //! entries back while the disk is full. Heartbeats, votes and reads pass, so the leader keeps its role.
+//! It refuses entries and snapshots for a replica that has long been unable to apply them.
 //! It also decides when a commit index is passed on ([`ApplyBatching`]).
 //! While the disk hangs, it notes who leads, and refuses hand-overs.
 //! Once the leader was suspected, [`Suspicion`] has the last word on pre-votes.
 //! No entry, heartbeat or vote passes without the consent of the [`RestoreGuard`].
 
 use std::{
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -91,6 +92,10 @@ impl<H> Gated<H> {
     }
 }
 
+fn refuses_entries(state: &Weak<GroupState>) -> bool {
+    state.upgrade().is_some_and(|state| state.damage.refuses_entries.load(Ordering::Acquire))
+}
+
 fn payload_bytes(request: &AppendRequest) -> u64 {
     let sizes = request.entries.iter().map(|entry| match &entry.payload {
         EntryPayload::Normal(data) => data.0.len() as u64,
@@ -109,9 +114,12 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         let (state, mut batching) = (self.state.clone(), ApplyBatching::default());
         let suspicion = self.suspicion.clone();
         let restores = self.restores.clone();
-        let requests = requests.take_while(move |_| {
+        let own_state = self.state.clone();
+        // Holding these back would fill the lane that all groups share.
+        let requests = requests.take_while(move |request| {
             let restores = restores.clone();
-            async move { restores.admit().await.is_ok() }
+            let is_refused = !request.entries.is_empty() && refuses_entries(&own_state);
+            async move { !is_refused && restores.admit().await.is_ok() }
         });
         let held = requests.then(move |mut request| {
             let term = Term(request.vote.leader_id.term);
@@ -192,6 +200,10 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         vote: Vote,
         meta: &SnapshotMeta,
     ) -> Result<SnapshotVerdict, HandlerError> {
+        // Its install would wait for apply, with its files on the disk.
+        if refuses_entries(&self.state) {
+            return Err(HandlerError("its replica waits for a repair".to_owned()));
+        }
         self.inner.check_snapshot(vote, meta).await
     }
 

@@ -107,6 +107,8 @@ pub struct DamageSignals {
     pub is_replacing: AtomicBool,
     /// Apply has met damage, and waits for a new state.
     pub blocks_apply: AtomicBool,
+    /// It has waited for so long that the replica takes no more entries (`raft::compaction`).
+    pub refuses_entries: AtomicBool,
     /// The core has applied the entries that it starts with.
     pub has_started: AtomicBool,
     /// Damage has kept it from that.
