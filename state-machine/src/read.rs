@@ -6,6 +6,7 @@ mod check;
 mod compaction;
 mod export;
 mod fingerprint;
+mod gap;
 mod history;
 mod lag;
 mod links;
@@ -24,6 +25,7 @@ pub use self::{
     check::{CheckPosition, Checked, Damage, LogRange},
     export::Exported,
     fingerprint::Fingerprint,
+    gap::Gap,
     lag::{CursorLag, LaggingCursors},
     lost::{Holding, Loss},
     rows::{RowCheck, RowPage},

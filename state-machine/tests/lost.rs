@@ -98,6 +98,63 @@ fn a_damaged_batch_is_recognised_in_its_entry() {
     assert_eq!(found, [group.state.get(&key.key()).unwrap().unwrap()]);
 }
 
+/// Batches a millisecond apart. The one at offset 6 is sent twice.
+fn spread_over_time() -> Group {
+    let mut group = Group::at(FormatLevel::SERVICE);
+    group.agreed_ms = Some(crate::copies::NOW);
+    group.pass(5);
+    group.ok(create_log());
+    for sequence in [0, 1, 2, 3, 3, 4, 5, 6] {
+        group.pass(1);
+        group.ok(append(None, Some(sequence)));
+    }
+    group
+}
+
+/// Whether the entries that `is_readable` accepts restore the batches at these offsets.
+fn fills_gap(group: &Group, offsets: &[u64], is_readable: impl Fn(usize) -> bool) -> bool {
+    let keys: Vec<_> = offsets.iter().map(|offset| key(group, *offset)).collect();
+    let mut state = group.state.clone();
+    state.write(Writes(keys.iter().map(|key| Write::Put(key.key(), vec![0; 9].into())).collect()));
+    let last = keys.last().unwrap();
+    let gap = state.reader().unwrap().gap_at(last.incarnation, last.last_offset);
+    let mut gap = gap.unwrap().unwrap();
+    for (number, item) in group.items.iter().enumerate() {
+        match is_readable(number) {
+            true => gap.add_entry(
+                item.at.term,
+                &EntryView::parse(item.payload.as_ref().unwrap()).unwrap(),
+            ),
+            false => gap.miss_entry(),
+        }
+    }
+    let Some(rows) = gap.rows() else { return false };
+    state.write(Writes(rows.into_iter().map(|row| Write::Put(row.key, row.value)).collect()));
+    assert!(state.rows().eq(group.state.rows()), "{offsets:?}");
+    true
+}
+
+#[test]
+fn batches_without_headers_are_found_between_their_neighbours_unless_that_is_uncertain() {
+    let group = spread_over_time();
+    for offsets in [&[0][..], &[2], &[2, 4], &[0, 2, 4], &[10], &[12], &[10, 12]] {
+        assert!(fills_gap(&group, offsets, |_| true), "{offsets:?}");
+    }
+    for next_to_the_repeat in [6, 8] {
+        assert!(!fills_gap(&group, &[next_to_the_repeat], |_| true));
+    }
+    // The entries up to number 2 create the log, and number 3 has its first batch.
+    for (unreadable, is_filled) in
+        [(1, true), (2, false), (3, false), (4, false), (6, false), (7, true)]
+    {
+        assert_eq!(
+            fills_gap(&group, &[2], |number| number != unreadable),
+            is_filled,
+            "{unreadable}"
+        );
+    }
+}
+
 #[test]
 fn trims_pass_through_placeholders_for_several_batches() {
     let mut group = filled(FormatLevel::SERVICE);

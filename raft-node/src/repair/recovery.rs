@@ -8,15 +8,15 @@ use bytes::Bytes;
 use quorate_state_machine::{
     entry::EntryView,
     keys::BatchKey,
-    read::{Fingerprint, Holding, LogRange, StoredRow},
+    read::{Fingerprint, Gap, Holding, LogRange, StoredRow},
     store::{ReadView, Store},
-    types::{Incarnation, LogName, Offset},
+    types::{Incarnation, LogName, Offset, Term},
     view::ViewError,
 };
 
 use super::{Repair, RepairError};
 use crate::{
-    log_store,
+    log_store::{self, RawEntry},
     raft::{
         generations, inspection,
         log_storage::{KIND_NORMAL, MAX_APPEND_BYTES, RaftLog},
@@ -42,8 +42,10 @@ struct Search {
     wanted: Vec<LogRange>,
     /// Those that can be recognised in an entry. Equal batches have the same fingerprint.
     recognisable: BTreeMap<Fingerprint, Vec<(LogName, BatchKey)>>,
-    /// The others. Only applying the entries again shows at which offsets their batches belong.
+    /// The others. Their neighbours, or applying the entries again, show where their batches belong.
     unrecognisable: Vec<LogRange>,
+    /// The searches for those by their neighbours.
+    gaps: Vec<Gap>,
     /// By log and first offset.
     found: BTreeMap<(Incarnation, Offset), Recovered>,
     bytes: usize,
@@ -61,11 +63,14 @@ pub(super) async fn search(
         wanted: Vec::new(),
         recognisable: BTreeMap::new(),
         unrecognisable: Vec::new(),
+        gaps: Vec::new(),
         found: BTreeMap::new(),
         bytes: 0,
     };
     runtime::in_place(|| damaged.iter().try_for_each(|range| search.add_wanted(state, range)))?;
+    runtime::in_place(|| search.add_gaps())?;
     search.read_log(log).await?;
+    runtime::in_place(|| search.fill_gaps())?;
     match search.read_earlier_states(repair, state, log).await {
         // The snapshot shares most of its files with the damaged state.
         Err(RepairError::View(error)) if error.is_damage() => {
@@ -110,6 +115,41 @@ impl Search {
         Ok(())
     }
 
+    fn add_gaps(&mut self) -> Result<(), ViewError> {
+        for LogRange { log, offsets } in &self.unrecognisable {
+            let mut next = offsets.start;
+            while next < offsets.end {
+                let known = self.gaps.iter().find(|gap| gap.records.has(*log, next));
+                let holding = match known {
+                    Some(gap) => {
+                        next = gap.records.offsets.end;
+                        continue;
+                    }
+                    None => self.view.holding(*log, next)?,
+                };
+                if let Holding::Lost(_) = holding {
+                    let Some(gap) = self.view.gap_at(*log, next)? else { break };
+                    self.gaps.push(gap);
+                }
+                next = holding.next_offset().unwrap_or(offsets.end);
+            }
+        }
+        Ok(())
+    }
+
+    fn fill_gaps(&mut self) -> Result<(), ViewError> {
+        for gap in std::mem::take(&mut self.gaps) {
+            let log = gap.records.log;
+            for row in gap.rows().unwrap_or_default() {
+                let last = Offset(row.next_offset()?.0 - 1);
+                if self.view.key_at(log, last)?.is_none_or(|stored| stored.key() == row.key) {
+                    self.keep(log, last, row)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Verifies the batch that holds `offset`, and keeps it.
     fn keep(&mut self, log: Incarnation, offset: Offset, row: StoredRow) -> Result<(), ViewError> {
         let batch = row.batch(log, offset)?;
@@ -141,7 +181,9 @@ impl Search {
         let mut next = 0;
         // One damaged entry fails a whole read, so the entries up to it are then read one by one.
         let mut is_near_damage = false;
-        while !self.recognisable.is_empty() {
+        // The index after the last entry that was read.
+        let mut following = None;
+        while !self.recognisable.is_empty() || self.gaps.iter().any(Gap::needs_entries) {
             next = log.state().first_index().max(next);
             if next >= end {
                 break;
@@ -155,17 +197,26 @@ impl Search {
                 }
                 entries => entries?,
             };
-            next = entries.last().map_or(next, |last| last.index) + 1;
+            // Damage or a purge has come in between.
+            if entries.first().is_some_and(|first| Some(first.index) != following) {
+                self.gaps.iter_mut().for_each(Gap::miss_entry);
+            }
+            following = entries.last().map(|last| last.index + 1);
+            next = following.unwrap_or(next + 1);
             let mut normal = entries.iter().filter(|entry| entry.kind == KIND_NORMAL);
-            runtime::in_place(|| normal.try_for_each(|entry| self.read_entry(&entry.payload)))?;
+            runtime::in_place(|| normal.try_for_each(|entry| self.read_entry(entry)))?;
             tokio::task::yield_now().await;
+        }
+        if following != Some(end) {
+            self.gaps.iter_mut().for_each(Gap::miss_entry);
         }
         Ok(())
     }
 
-    fn read_entry(&mut self, payload: &Bytes) -> Result<(), ViewError> {
+    fn read_entry(&mut self, raw: &RawEntry) -> Result<(), ViewError> {
         // Apply has refused such an entry.
-        let Ok(entry) = EntryView::parse(payload) else { return Ok(()) };
+        let Ok(entry) = EntryView::parse(&raw.payload) else { return Ok(()) };
+        self.gaps.iter_mut().for_each(|gap| gap.add_entry(Term(raw.term), &entry));
         let mut matches = Vec::new();
         entry.visit_batches(&mut |log, value| {
             let Some(print) = Fingerprint::of(value) else { return };

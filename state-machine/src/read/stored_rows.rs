@@ -15,7 +15,7 @@ use crate::{
     planted,
     producers::Counting,
     store::Pointer,
-    types::{Incarnation, LogIndex, Offset},
+    types::{Incarnation, LogIndex, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -38,6 +38,17 @@ impl Sums {
     pub(crate) fn before(key: &BatchKey) -> Self {
         Self { plain_bytes: key.bytes_before, saved_bytes: key.saved_before }
     }
+
+    /// The key of the batch that follows these sums.
+    pub(super) fn key(self, log: Incarnation, last_offset: Offset, time: TimestampMs) -> BatchKey {
+        BatchKey {
+            incarnation: log,
+            last_offset,
+            timestamp: time,
+            bytes_before: self.plain_bytes,
+            saved_before: self.saved_bytes,
+        }
+    }
 }
 
 /// A row of a state. The row of a batch has its bytes, and never a pointer.
@@ -51,13 +62,7 @@ impl StoredRow {
     /// The row for a batch from an archive. Its header lacks the fields that only apply reads.
     #[must_use]
     pub fn of_batch(log: Incarnation, before: Sums, batch: &StoredBatch) -> Self {
-        let key = BatchKey {
-            incarnation: log,
-            last_offset: Offset(batch.next_offset().0.saturating_sub(1)),
-            timestamp: batch.timestamp,
-            bytes_before: before.plain_bytes,
-            saved_before: before.saved_bytes,
-        };
+        let key = before.key(log, Offset(batch.next_offset().0.saturating_sub(1)), batch.timestamp);
         let header = PartHeader {
             writer_epoch: batch.writer_epoch,
             producer: batch.producer,

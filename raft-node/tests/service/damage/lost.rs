@@ -89,7 +89,7 @@ async fn replicas_with_different_damage_in_the_same_block_end_up_whole() {
 }
 
 /// Overwrites record 20, and the key and the header of the next one.
-fn destroy_a_key(scene: &Scene, n: usize) {
+pub(super) fn destroy_a_key(scene: &Scene, n: usize) {
     let text = marker(20);
     for path in scene.state_files(n, "sst") {
         let mut bytes = fs::read(&path).expect("a table file");
@@ -98,6 +98,31 @@ fn destroy_a_key(scene: &Scene, n: usize) {
             fs::write(path, bytes).expect("a write");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_from_before_the_snapshot_repair_lost_keys() {
+    // The Raft logs lose their first entries, so that applying them again is no way out.
+    let settings = format!("{NO_SCRUB}[log]\nsegment_mb = 16\nretain_mb = 4\ncache_mb = 1\n");
+    let mut scene = Scene::start(TABLE, &settings).await;
+    scene.settle(0..3).await;
+    scene.append(RECORDS).await;
+    scene.settle(0..3).await;
+    for n in 0..3 {
+        scene.cluster.wait_for(n, "purges its log", |now| now.purged_index > 0).await;
+    }
+    for n in 0..3 {
+        scene.cluster.kill(n);
+        destroy_a_key(&scene, n);
+        // A start begins a segment, which is more than the short retention.
+        scene.cluster.write_config(n, &format!("{SCRUB}[log]\nsegment_mb = 16\n"));
+    }
+    (0..3).for_each(|n| scene.cluster.run(n));
+    for n in 0..3 {
+        scene.repaired(n, "group 0").await;
+        scene.assert_whole(n).await;
+    }
+    scene.serves(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

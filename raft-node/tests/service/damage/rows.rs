@@ -12,6 +12,16 @@ fn set(keys: Range<u64>) -> AppendRequest {
 /// A table in which each node has damage in one of these rows.
 async fn with_damaged_rows(keys: [u64; 3], settings: &str) -> Scene {
     let mut scene = Scene::filled(BLOB, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
+    add_table(&scene).await;
+    scene.damage_all(settings, |scene, n| damage_row(scene, n, keys[n])).await;
+    scene
+}
+
+fn damage_row(scene: &Scene, n: usize, key: u64) {
+    assert!(damage_text(&scene.state_files(n, "sst"), &marker(key)));
+}
+
+async fn add_table(scene: &Scene) {
     let leader = scene.cluster.leader().await;
     scene.cluster.wait_for(leader, "has tables", |now| now.level >= FormatLevel::TABLES.0).await;
     let table = Some(Default::default());
@@ -19,11 +29,6 @@ async fn with_damaged_rows(keys: [u64; 3], settings: &str) -> Scene {
     scene.cluster.logs(leader).create_log(request).await.expect("a table");
     scene.cluster.logs(leader).append(set(0..1000)).await.expect("its rows");
     scene.settle(0..3).await;
-    let damage = |scene: &Scene, n: usize| {
-        assert!(damage_text(&scene.state_files(n, "sst"), &marker(keys[n])))
-    };
-    scene.damage_all(settings, damage).await;
-    scene
 }
 
 /// Sends a write that may never be answered.
@@ -77,4 +82,39 @@ async fn a_node_starts_although_its_replica_cannot_apply_an_entry() {
     scene.alarm(0, "data_damaged").await;
     scene.assert_whole(0).await;
     assert!((0..3).all(|n| scene.cluster.is_running(n)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_cannot_apply_stops_taking_entries_and_catches_up_after_its_repair() {
+    // Keys that all replicas have lost keep node 3 from getting a new state.
+    let mut scene = Scene::start(TABLE, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
+    scene.append(RECORDS).await;
+    add_table(&scene).await;
+    let damage = |scene: &Scene, n| {
+        super::lost::destroy_a_key(scene, n);
+        if n == 2 {
+            damage_row(scene, n, 400);
+        }
+    };
+    scene.damage_all(SCRUB, damage).await;
+    let client = sdk(&scene.cluster);
+    client.table("t").write().put("0400", "new").commit().await.expect("two replicas apply it");
+    let fill = async || client.append("filler", [quorate_local::noise(0, 500_000)]).await;
+    let is_refused = async || {
+        fill().await.expect("the other replicas serve");
+        scene.cluster.log(2).contains("takes no more entries").then_some(()).ok_or("it takes them")
+    };
+    until(TIMEOUT, is_refused).await.expect("a bound");
+    let leader = scene.cluster.leader().await;
+    let sent = scene.cluster.status(leader).await.expect("it runs").last_log_index;
+    for _ in 0..3 {
+        fill().await.expect("the other replicas serve");
+    }
+    let lost = scene.advised_loss(leader).await;
+    assert!(scene.cluster.status(2).await.expect("it runs").last_log_index <= sent);
+
+    until(TIMEOUT, || scene.give_up(lost.clone(), &[])).await.expect("placeholders");
+    let applied = scene.cluster.applied(leader).await;
+    scene.cluster.wait_for(2, "catches up", |now| now.applied_index >= applied).await;
+    scene.repaired(2, "group 0").await;
 }
