@@ -171,7 +171,7 @@ pub(super) struct Base<L = GroupLog> {
     pub parts: Parts<L>,
     pub peer_endpoint: PeerEndpoint,
     pub repair: Arc<Repair>,
-    book: Arc<PeerBook>,
+    pub book: Arc<PeerBook>,
     archive: Option<Arc<dyn Archive>>,
 }
 

@@ -29,7 +29,7 @@ pub struct KnownRestores(RwLock<Known>);
 struct Known {
     /// For each restored group, the lowest generation that may run.
     generations: BTreeMap<u32, u64>,
-    /// `None` as long as no group of this cluster can be restored.
+    /// `None` while no group of this cluster can be restored.
     valid_until: Option<Instant>,
 }
 
@@ -42,9 +42,19 @@ impl KnownRestores {
         }
     }
 
-    /// From this moment on, replicas need another check.
-    pub fn expire_at(&self, moment: Instant) {
-        self.0.write().valid_until = Some(moment);
+    /// From now on, replicas answer only after a recent check.
+    pub fn require_checks(&self) {
+        self.0.write().valid_until.get_or_insert_with(runtime::now);
+    }
+
+    /// Notes a complete check.
+    pub fn checked(&self, began: Instant) {
+        self.0.write().valid_until = Some(began + VALID_FOR);
+    }
+
+    /// Replicas need no check, because the cluster can't restore a group.
+    pub fn need_no_check(&self) {
+        self.0.write().valid_until = None;
     }
 
     fn is_valid(&self) -> bool {

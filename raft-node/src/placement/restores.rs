@@ -10,8 +10,12 @@ use quorate_proto::{
 };
 use quorate_state_machine::level::FormatLevel;
 
-use super::Placement;
-use crate::{member::NodeId, membership::change::Members, peer::restores::VALID_FOR, runtime};
+use super::{Placement, survey::REPORT_WITHIN};
+use crate::{
+    member::NodeId,
+    peer::{book::PeerBook, client::PeerClient, restores::VALID_FOR, transport::PeerAddress},
+    runtime::{self, Task},
+};
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(10);
@@ -65,14 +69,16 @@ impl Placement {
     /// Keeps `peer::restores` informed from now on. To be called before the replicas start.
     pub(crate) fn watch_restores(self: Arc<Self>) {
         if self.can_have_restores() {
-            self.builds.restores.expire_at(runtime::now());
+            self.builds.restores.require_checks();
         }
         runtime::spawn(async move {
             loop {
                 let began = runtime::now();
                 if self.can_have_restores() {
                     self.check_restores().await;
-                    self.builds.restores.expire_at(began + VALID_FOR);
+                    self.builds.restores.checked(began);
+                } else {
+                    self.builds.restores.need_no_check();
                 }
                 runtime::sleep(CHECK_EVERY.saturating_sub(began.elapsed())).await;
             }
@@ -92,30 +98,50 @@ impl Placement {
                 runtime::sleep(RETRY_PAUSE).await;
             }
         };
-        let ask_all = async {
-            let members = first.group().members();
-            let mut calls = Vec::new();
-            for node in members.nodes.keys() {
-                calls.push(self.ask_for_restores(&members, *node));
-            }
-            runtime::join_all(calls).await;
-        };
+        let members = first.group().members().nodes.into_iter();
+        let nodes = members.map(|(node_id, it)| PeerAddress { node_id, address: it.address.peer });
         tokio::select! {
             biased;
             () = prove_map => {}
-            _ = runtime::timeout(CHECK_WITHIN, ask_all) => {}
+            () = ask_all(&self.client, nodes.collect()) => {}
         }
         self.builds.restores.learn(&self.restores());
     }
+}
 
-    async fn ask_for_restores(&self, members: &Members, node: NodeId) {
-        for _ in 0..ATTEMPTS {
-            let call = PlacementCall { restores: true, ..PlacementCall::default() };
-            // The peer client logs nodes that don't answer.
-            if let Ok(report) = self.call(members, node, call).await {
-                return self.builds.restores.learn(&report.restores);
-            }
-            runtime::sleep(RETRY_PAUSE).await;
+/// Keeps `peer::restores` informed on a node that has no map, because its replica of group 0 waits
+/// for a repair. To be called before the other replicas start.
+pub(crate) fn watch_without_map(client: Arc<PeerClient>, book: Arc<PeerBook>) -> Task<()> {
+    client.builds().restores.require_checks();
+    runtime::spawn(async move {
+        loop {
+            let began = runtime::now();
+            let met = book.starts().all().into_iter();
+            let nodes = met.map(|(node_id, it)| PeerAddress { node_id, address: it.address.peer });
+            ask_all(&client, nodes.collect()).await;
+            client.builds().restores.checked(began);
+            runtime::sleep(CHECK_EVERY.saturating_sub(began.elapsed())).await;
         }
+    })
+}
+
+/// Learns the restores in the maps of those `nodes` that answer in time.
+async fn ask_all(client: &PeerClient, mut nodes: Vec<PeerAddress>) {
+    nodes.retain(|node| node.node_id != client.me().node_id);
+    let calls: Vec<_> = nodes.iter().map(|node| ask(client, node)).collect();
+    // Silence is accepted.
+    let _late = runtime::timeout(CHECK_WITHIN, runtime::join_all(calls)).await;
+}
+
+async fn ask(client: &PeerClient, node: &PeerAddress) {
+    for _ in 0..ATTEMPTS {
+        let call = PlacementCall { restores: true, ..PlacementCall::default() };
+        // The peer client logs nodes that don't answer.
+        if let Ok(report) = client.placement(node, call, REPORT_WITHIN).await
+            && report.refused.is_empty()
+        {
+            return client.builds().restores.learn(&report.restores);
+        }
+        runtime::sleep(RETRY_PAUSE).await;
     }
 }

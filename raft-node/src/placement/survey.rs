@@ -8,7 +8,7 @@ use quorate_proto::raft::v1::{CopyReport, GroupReport, NodeReport, PlacementCall
 use super::Placement;
 use crate::{member::NodeId, membership::change::Members, peer::transport::PeerAddress, runtime};
 
-const REPORT_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const REPORT_WITHIN: Duration = Duration::from_secs(1);
 
 /// A step that takes longer continues, and a later report shows its result.
 const STEP_WITHIN: Duration = Duration::from_secs(3);

@@ -23,6 +23,7 @@ use crate::{
     member::ReplicaId,
     membership::identity::{replica_dir, replicas_on_disk},
     peer::client::PeerClient,
+    placement::restores,
     raft::{
         generations,
         group::{Group, Role},
@@ -54,6 +55,7 @@ impl WithoutFirst<'_> {
         // Leaders of every release hand nothing to a drained node.
         parts.host.builds().set_drained(true);
         let repairing = parts.begin_repair(damaged);
+        let checks = restores::watch_without_map(parts.peer_client.clone(), self.base.book.clone());
         let others = self.open_others().await?;
         let groups: Vec<Group> = others.iter().map(|replica| replica.group().clone()).collect();
         let config = self.config.clone();
@@ -76,6 +78,8 @@ impl WithoutFirst<'_> {
             never = self.maintain(&others) => match never {},
         };
         let first = parts.open_repaired(FIRST.into(), &sources).await?;
+        // The complete node makes its own checks.
+        checks.abort();
         others.iter().for_each(|replica| replica.group().stand_for_election(true));
         parts.host.builds().set_drained(false);
         Ok(Some(Started { first, others }))
