@@ -1,6 +1,7 @@
 //! Loading the state at a round or a time: an index, and the rounds after it.
 
 use futures::{StreamExt, stream::FuturesOrdered};
+use quorate_proto::placement::was_restored;
 
 use crate::{
     Archive, Damage, Error, Point, Result,
@@ -111,21 +112,48 @@ impl Archive {
         Ok(Some(next))
     }
 
-    /// A binary search that steps around damaged rounds, unless the result depends on them.
+    /// The last round of a chain that was completed at or before a time.
     pub(crate) async fn round_at(&self, chain: u64, time_ms: u64) -> Result<Option<Header>> {
+        self.search_rounds(chain, time_ms == u64::MAX, &|header| header.completed_ms > time_ms)
+            .await
+    }
+
+    /// The last round that has a group as it was before the restore in place that led to `term`.
+    pub async fn round_before_restore(&self, group: u32, term: u64) -> Result<Option<Header>> {
+        let is_too_late = |header: &Header| {
+            header.positions.get(group as usize).is_some_and(|end| !was_restored(end.term, term))
+        };
+        for chain in self.chain_numbers().await?.into_iter().rev() {
+            let found = self.search_rounds(chain, false, &is_too_late).await?;
+            // A chain that began during the outage lacks the group.
+            if let Some(header) = found.filter(|header| header.current_ms_of(group).is_some()) {
+                return Ok(Some(header));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The last round of a chain that is not too late. It is a binary search that steps around
+    /// damaged rounds, unless the result depends on them.
+    async fn search_rounds(
+        &self,
+        chain: u64,
+        begins_at_end: bool,
+        is_too_late: &(dyn Fn(&Header) -> bool + Sync),
+    ) -> Result<Option<Header>> {
         let (mut found, mut low, mut high) = (None, 1, self.last_round(chain).await? + 1);
         'search: while low < high {
-            let middle = if time_ms == u64::MAX { high - 1 } else { low.midpoint(high) };
+            let middle = if begins_at_end { high - 1 } else { low.midpoint(high) };
             for round in (middle..high).take(DETOUR).chain((low..middle).rev().take(DETOUR)) {
                 match split_damage(self.header(chain, round).await)? {
-                    Ok(header) if header.completed_ms > time_ms => high = round,
+                    Ok(header) if is_too_late(&header) => high = round,
                     Ok(header) => (found, low) = (Some(header), round + 1),
                     Err(_) => continue,
                 }
                 continue 'search;
             }
             let header = self.header(chain, low).await?;
-            if header.completed_ms > time_ms {
+            if is_too_late(&header) {
                 break;
             }
             (found, low) = (Some(header), low + 1);

@@ -59,8 +59,8 @@ fn points() -> Result<Vec<String>> {
         .output()?;
     ensure!(output.status.success(), "--list-crash-points: {}", output.status);
     let mut points: Vec<_> = String::from_utf8(output.stdout)?.lines().map(str::to_owned).collect();
-    // `jepsen scale` reaches these.
-    points.retain(|point| !point.starts_with("split.") && !point.starts_with("move."));
+    // `jepsen scale` reaches the first two, and the tests of missing groups the last.
+    points.retain(|point| !["split.", "move.", "restore."].iter().any(|it| point.starts_with(it)));
     ensure!(points.len() >= 17, "only {points:?}");
     Ok(points)
 }

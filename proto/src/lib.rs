@@ -14,7 +14,7 @@ pub mod hints;
 pub mod lineage;
 mod packed;
 pub mod patterns;
-mod placement;
+pub mod placement;
 pub mod refusals;
 pub mod requests;
 pub mod route;

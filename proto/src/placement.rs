@@ -8,6 +8,23 @@ use crate::{
     raft::v1::CopyReport,
 };
 
+/// The terms of a group that was restored in place begin with the restore's generation.
+const GENERATION_SHIFT: u32 = u32::BITS;
+
+/// Whether a group that is in term `now` was restored in place after it was in term `earlier`.
+#[must_use]
+pub fn was_restored(earlier: u64, now: u64) -> bool {
+    earlier >> GENERATION_SHIFT < now >> GENERATION_SHIFT
+}
+
+impl GroupRestore {
+    /// The term in which the fork begins. Generations only rise, so it is above those of all lost replicas.
+    #[must_use]
+    pub fn first_term(&self) -> u64 {
+        self.generation << GENERATION_SHIFT
+    }
+}
+
 impl PlacementMap {
     /// `None` for group 0, which is on every node, and for a group that a split has only just added.
     #[must_use]

@@ -45,6 +45,9 @@ pub const POINTS: &[&str] = &[
     "move.recorded",
     "move.stopped",
     "move.cleared",
+    "restore.absorbed",
+    "restore.cleared",
+    "restore.continued",
 ];
 
 static ARMED: AtomicBool = AtomicBool::new(false);

@@ -258,6 +258,11 @@ impl Cluster {
     /// Restarts one node with more variables, which only this start gets.
     pub fn restart_node_in(&mut self, node: usize, variables: Vec<(&'static str, String)>) {
         self.kill_node(node);
+        self.start_node_in(node, variables);
+    }
+
+    /// The same for a node that is stopped.
+    pub fn start_node_in(&mut self, node: usize, variables: Vec<(&'static str, String)>) {
         let shared = std::mem::replace(&mut self.environment, variables);
         self.start_node(node);
         self.environment = shared;
@@ -300,6 +305,10 @@ impl Cluster {
     /// `kill -TERM`, after which the node's state is on its disk.
     pub fn stop_node(&self, node: usize) {
         self.nodes[node - 1].signal(libc::SIGTERM).expect("it runs");
+        self.await_exit(node);
+    }
+
+    pub fn await_exit(&self, node: usize) {
         self.wait("the node to exit", |c| !c.nodes[node - 1].is_running());
     }
 

@@ -195,7 +195,9 @@ impl Subject<'_> {
         };
         let of_first_group = self.context.replicas.first().group().vitals().applied_index.0;
         let of_survivor = survivor.map_or(0, |survivor| survivor.log_index);
-        let of_earlier_fork = self.map.restore_of(group).map_or(0, |earlier| earlier.first_index);
+        // The group may descend from another one that was restored.
+        let forks = self.map.restores.iter().map(|earlier| earlier.first_index);
+        let of_earlier_fork = forks.max().unwrap_or(0);
         Ok(GroupRestore {
             group,
             node_id,

@@ -129,12 +129,15 @@ impl<L: RaftLog + LogSize> Groups<L> {
         } else if !self.save_lost_history(restore).await {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        crate::crash_point!("restore.absorbed");
         let unfinished = dir.with_extension("new");
         self.write_fork(map, *restore, unfinished.clone()).await?;
         if log.state() != GroupLogState::default() {
             log.clear().await?;
         }
+        crate::crash_point!("restore.cleared");
         log_storage::continue_after(&log, first).await?;
+        crate::crash_point!("restore.continued");
         let parent = self.data_dir().join(GROUPS_DIR);
         runtime::blocking(move || fs::rename(unfinished, dir).and_then(|()| sync_dir(&parent)))
             .await

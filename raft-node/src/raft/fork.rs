@@ -24,10 +24,10 @@ use crate::{
     member::{Listed, NodeAddress, Placed},
 };
 
-/// The fork's first entry. Generations only rise, so its term is above those of all lost replicas.
+/// The fork's first entry.
 #[must_use]
 pub fn first_entry(restore: &GroupRestore) -> LogPoint {
-    LogPoint { term: Term(restore.generation << u32::BITS), index: LogIndex(restore.first_index) }
+    LogPoint { term: Term(restore.first_term()), index: LogIndex(restore.first_index) }
 }
 
 /// A restore, as the node with its first replica carries it out.

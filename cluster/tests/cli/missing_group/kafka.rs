@@ -77,7 +77,7 @@ fn gateways_take_over_and_restart_without_the_leases() {
 }
 
 /// Each topic's end or error code. All requests are sent before the first answer is read.
-fn ends(connection: &mut Connection, names: &[&str]) -> Vec<Result<i64, i16>> {
+pub(super) fn ends(connection: &mut Connection, names: &[&str]) -> Vec<Result<i64, i16>> {
     for name in names {
         let latest = ListOffsetsPartition::default().with_timestamp(-1);
         let wanted =

@@ -1,11 +1,20 @@
 //! Restoring the missing group in place.
 
+use std::fs;
+
+use quorate_local::Process;
 use serde_json::{Value, json};
 
-use super::{append, lose_group, mirror::await_copy, permissions::add_root, with_logs};
+use super::{
+    apart, append, fails_with, lose_group, mirror::await_copy, permissions::add_root, with_logs,
+};
 use crate::{
     cluster::{Cluster, program, text},
-    placement_services::holders,
+    kafka::{
+        groups::client::{Member, TOPIC},
+        harness::Gateway,
+    },
+    placement_services::{group_of, holders},
     restore::survivors::salvage_with,
     sites::{Site, saving},
 };
@@ -23,6 +32,53 @@ fn await_plan(cluster: &Cluster) -> Value {
 fn await_repair(cluster: &Cluster) {
     cluster.ok(&["placement", "resume"]);
     cluster.wait("three replicas", |c| holders(c, 2).0 == [1, 2, 3]);
+}
+
+/// Keeps a stopped node from opening its replica of a group.
+fn damage_replica(cluster: &Cluster, node: usize, group: u32) {
+    let entries = |dir| fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let of_group = |dir: &std::path::PathBuf| {
+        dir.file_name().unwrap().to_str().unwrap().split('-').next() == Some(&group.to_string())
+    };
+    let stores = entries(cluster.data_of(node).join("groups")).filter(of_group).flat_map(entries);
+    let mut damaged = 0;
+    for store in stores.filter(|store| store.join("CURRENT").exists()) {
+        let manifest = store.join(fs::read_to_string(store.join("CURRENT")).unwrap().trim_end());
+        let mut bytes = fs::read(&manifest).unwrap();
+        bytes[20] ^= 1;
+        fs::write(manifest, bytes).unwrap();
+        damaged += 1;
+    }
+    assert!(damaged > 0, "node {node} has group {group}");
+}
+
+/// Starts an archiver, and waits for its first round.
+fn start_archiver(cluster: &Cluster, folder: &str) -> Process {
+    let run = ["archive", "run", "--to", folder, "--every", "200ms", "--timeout", "3s"];
+    let mut archiver = Process::new(cluster.path("archiver.log"));
+    archiver.start(cluster.command(&run)).unwrap();
+    await_line(cluster, &archiver, "is current as of");
+    archiver
+}
+
+#[track_caller]
+fn await_line(cluster: &Cluster, process: &Process, words: &str) -> String {
+    let line =
+        || process.output().unwrap().lines().find(|line| line.contains(words)).map(String::from);
+    cluster.wait(words, |_| {
+        assert!(process.is_running(), "{}", process.last_lines(20));
+        line().is_some()
+    });
+    line().unwrap()
+}
+
+/// Waits until the archive has all that was acknowledged so far.
+fn await_archive(cluster: &Cluster, folder: &str) {
+    let now_ms = quorate_kit::output::units::now_ms();
+    cluster.wait("a complete round", |c| {
+        append(c, "{here}tick", "so that a round is stored");
+        c.json(&["archive", "status", folder])["complete_until_ms"].as_u64() >= Some(now_ms)
+    });
 }
 
 fn await_divergence(copy: &Site) {
@@ -49,6 +105,8 @@ fn a_survivor_that_is_behind_is_forked_and_the_lost_records_can_be_salvaged() {
     let lost_epoch = fence(&source);
     let runner = copy.run("dr", &source, &["--timeout", "3s"]);
     await_copy(&copy, "yonder", "before\nkept\nlost\n");
+    let folder = source.path("archive").display().to_string();
+    let archiver = start_archiver(&source, &folder);
     (4..=5).for_each(|node| source.cluster.kill_node(node));
     source.cluster.start_node(3);
 
@@ -68,6 +126,15 @@ fn a_survivor_that_is_behind_is_forked_and_the_lost_records_can_be_salvaged() {
     assert_eq!(saving(&copy, "follow", "dr", &source), "lost");
     await_copy(&copy, "yonder", "before\nkept\nforked\n");
     drop(runner);
+
+    let warning = await_line(&source, &archiver, "group 2 was restored");
+    await_archive(&source, &folder);
+    source.ok(&["restore", "--archive", &folder, "--logs", "yonder", "--prefix", "new/", "--yes"]);
+    assert_eq!(source.ok(&["read", "new/yonder"]), "before\nkept\nforked\n");
+    source.paste_ok(&warning.split('`').nth(1).unwrap().replace("LOG", "yonder --yes"));
+    assert_eq!(source.ok(&["read", "lost/yonder"]), "before\nkept\nlost\n");
+    drop(archiver);
+    source.ok(&["archive", "verify", &folder]);
 
     let cluster = &mut source.cluster;
     await_repair(cluster);
@@ -110,10 +177,22 @@ fn the_old_majority_serves_nothing_although_it_cannot_get_the_new_map() {
     (4..=5).for_each(|node| cluster.start_node(node));
     cluster.wait("the old replicas", |c| answers(c, 4) && answers(c, 5));
     let old = format!("{},{}", cluster.address(4), cluster.address(5));
-    for command in ["fence", "read"] {
-        let output = program(&old, &[command, "yonder", "--timeout", "4s"]).output().unwrap();
-        assert!(!output.status.success(), "{output:?}");
-    }
+    let assert_refused = || {
+        for command in ["fence", "read"] {
+            let output = program(&old, &[command, "yonder", "--timeout", "4s"]).output().unwrap();
+            assert!(!output.status.success(), "{output:?}");
+        }
+    };
+    assert_refused();
+
+    // Node 5 then has no map at all, and leaves the leadership to node 4.
+    (4..=5).for_each(|node| cluster.kill_node(node));
+    damage_replica(&cluster, 5, 0);
+    (4..=5).for_each(|node| cluster.start_node(node));
+    cluster.wait("node 5's wait for a repair", |c| {
+        answers(c, 4) && super::probe(c, 5, "/readyz").contains("repair of group 0")
+    });
+    assert_refused();
 
     (1..=2).for_each(|node| cluster.start_node(node));
     assert_eq!(cluster.ok(&["read", "yonder", "--timeout", "60s"]), "before\nkept\nforked\n");
@@ -167,12 +246,13 @@ fn the_archive_replaces_a_group_and_neither_it_nor_a_mirror_loses_records() {
     await_plan(&source);
     assert!(source.fails(&restore, 1).contains("node 3 has a replica"));
     source.ok(&forced);
+    source.ok(&archive);
     // A repetition finds that all logs are finished.
     source.ok(&forced);
     append(&source, "yonder", "forked");
     assert_eq!(source.ok(&["read", "yonder"]), "before\nforked\n");
     assert_eq!(source.ok(&["read", "here"]), "before\nlater\n");
-    assert!(source.fails(&archive, 1).contains("group 2 lacks the entry"));
+    source.ok(&archive);
 
     await_divergence(&copy);
     assert_eq!(saving(&copy, "follow", "dr", &source), "lost");
@@ -181,4 +261,92 @@ fn the_archive_replaces_a_group_and_neither_it_nor_a_mirror_loses_records() {
     await_repair(&source);
     source.wait("a split", |c| c.quorate(&["group", "split", "--until", "3"]).status.success());
     assert_eq!(source.ok(&["read", "yonder"]), "before\nforked\n");
+}
+
+#[test]
+fn a_topic_without_a_survivor_gets_its_partitions_and_offsets_back_from_a_running_archive() {
+    let mut cluster = apart();
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 6, &[]);
+    let logs: Vec<String> =
+        (0..6).map(|index| quorate_proto::topics::log_name(TOPIC, index)).collect();
+    let groups: Vec<u64> = logs.iter().map(|log| group_of(&cluster, log)).collect();
+    assert!(groups[0] == 2 && groups.contains(&1), "{groups:?}");
+    logs.iter().for_each(|log| append(&cluster, log, "first\nsecond"));
+    Member::new(gateway.connect(), "billing").commit(8, &[(0, 1, "")]).unwrap();
+    let folder = cluster.path("archive").display().to_string();
+    let archiver = start_archiver(&cluster, &folder);
+
+    (3..=5).for_each(|node| cluster.kill_node(node));
+    damage_replica(&cluster, 3, 2);
+    cluster.start_node(3);
+    fails_with(&cluster, &RESTORE, "no usable replica");
+    // As if the command with the archive had been killed after its first step.
+    cluster.ok(&[&RESTORE[..], &["--force"]].concat());
+    await_line(&cluster, &archiver, "group 2 was restored");
+    cluster.ok(&[&RESTORE[..], &["--archive", &folder]].concat());
+
+    for log in &logs {
+        append(&cluster, log, "third");
+        assert_eq!(cluster.ok(&["read", log]), "first\nsecond\nthird\n");
+    }
+    cluster
+        .wait("the gateway", |_| super::kafka::ends(&mut gateway.connect(), &[TOPIC]) == [Ok(3)]);
+    let mut member = Member::new(gateway.connect(), "billing");
+    assert_eq!(member.offset(), 1);
+    member.commit(8, &[(0, 3, "")]).unwrap();
+    await_archive(&cluster, &folder);
+    let target = Cluster::another(1);
+    target.ok(&["restore", "--archive", &folder, "--logs", TOPIC, "--yes"]);
+    for log in &logs {
+        assert_eq!(target.ok(&["read", log]), "first\nsecond\nthird\n");
+    }
+}
+
+#[test]
+fn a_mirror_copies_again_what_its_fork_lacks_although_the_survivor_crashes_at_every_step() {
+    let source = Site::with_groups(1);
+    let mut copy = Site::of(apart(), "");
+    append(&source, "here", "before");
+    append(&source, "yonder", "before");
+    let mut runner = copy.mirror("dr", &source, "*");
+    let at_survivor = ["read", "yonder", "--consistency", "eventual", "--node", &copy.address(3)];
+    copy.wait("the survivor's copy", |c| text(&c.quorate(&at_survivor).stdout) == "before\n");
+    copy.cluster.stop_node(3);
+    append(&source, "yonder", "copied twice");
+    await_copy(&copy, "yonder", "before\ncopied twice\n");
+    runner.stop();
+    let folder = copy.path("archive").display().to_string();
+    let archive = ["archive", "run", "--to", &folder, "--once"];
+    copy.ok(&archive);
+
+    (4..=5).for_each(|node| copy.cluster.kill_node(node));
+    let crash_at = |step: &str| vec![("QUORATE_CRASH_AT", format!("restore.{step}"))];
+    copy.cluster.start_node_in(3, crash_at("absorbed"));
+    await_plan(&copy);
+    let mut command = Process::new(copy.path("restore.log"));
+    command.start(copy.command(&RESTORE)).unwrap();
+    for step in ["cleared", "continued"] {
+        copy.cluster.await_exit(3);
+        copy.cluster.start_node_in(3, crash_at(step));
+    }
+    copy.cluster.await_exit(3);
+    drop(command);
+    copy.cluster.start_node(3);
+    await_copy(&copy, "yonder", "before\n");
+
+    // The archive is ahead of the copy, which stops only the backup of that group.
+    fails_with(&copy, &archive, "group 2 is unavailable, so only");
+    let _runner = copy.run("dr", &source, &[]);
+    append(&source, "yonder", "after");
+    let all = "before\ncopied twice\nafter\n";
+    await_copy(&copy, "yonder", all);
+    copy.ok(&archive);
+    let target = Cluster::another(2);
+    target.ok(&["restore", "--archive", &folder, "--yes"]);
+    assert_eq!(target.ok(&["read", "yonder"]), all);
+    await_repair(&copy);
+    copy.ok(&["mirror", "switch", "dr", "--from", &source.profile, "--timeout", "60s"]);
+    append(&copy, "yonder", "written here");
+    await_copy(&source, "yonder", &format!("{all}written here\n"));
 }

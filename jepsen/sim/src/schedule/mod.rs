@@ -26,6 +26,9 @@ use crate::{
 /// Crash points in the log store's own files and threads, which the simulated disk replaces.
 const OF_LOG_STORE: [&str; 2] = ["log.append.synced", "log.segment.rolled"];
 
+/// No schedule restores a group.
+const OF_RESTORES: &str = "restore.";
+
 /// The crash points that a simulated node can reach in any run.
 #[must_use]
 pub fn points() -> Vec<&'static str> {
@@ -33,6 +36,7 @@ pub fn points() -> Vec<&'static str> {
         !OF_LOG_STORE.contains(point)
             && !point.starts_with(splits::POINTS)
             && !point.starts_with(moves::POINTS)
+            && !point.starts_with(OF_RESTORES)
     };
     crash::POINTS.iter().copied().filter(is_common).collect()
 }

@@ -8,11 +8,14 @@ use quorate_jepsen_core::ids::Node;
 use tokio::time::sleep;
 
 use super::admin::{Admin, probes};
-use crate::{checks, finding::Finding, readback, wait::TIMEOUT};
+use crate::{checks, finding::Finding, readback, wait::TIMEOUT, world::commands};
 
 /// Time for the appends to reach the paused nodes.
 const QUEUED_AFTER: Duration = Duration::from_millis(200);
 const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+
+/// The record that the survivor lacks.
+const ONLY_ARCHIVED: &str = "only archived";
 
 /// The history ends before the fork, because its checkers know only forks of whole sites.
 pub(super) async fn in_place(admin: &Admin<'_>) -> Result<()> {
@@ -34,8 +37,14 @@ pub(super) async fn in_place(admin: &Admin<'_>) -> Result<()> {
     let first = view.voters(0);
     let left = first.iter().filter(|node| !lost.contains(node)).count();
     ensure!(2 * left > first.len(), "group 0 would lose its majority too; use more nodes");
+    let survivor = view.voters(group).into_iter().find(|node| !lost.contains(node));
+    let survivor = site.machine(survivor.context("the group has two voters")?);
+    survivor.stop().await?;
+    client.append(&log, [ONLY_ARCHIVED]).await?;
+    back_up(admin, &log).await?;
     context.note(format!("pause {lost:?}, the majority of group {group}"));
     signal(admin, &lost, libc::SIGSTOP)?;
+    survivor.start()?;
     let restored = admin.insist(&format!("restore --group {group} --yes")).await;
     let mut acknowledged = resume_with_appends(admin, &lost, &log).await?;
     restored?;
@@ -48,8 +57,33 @@ pub(super) async fn in_place(admin: &Admin<'_>) -> Result<()> {
     let what = format!("{log} lacks the acknowledged records {acknowledged:?}");
     ensure!(acknowledged.is_empty(), Finding { name: "fork-lacks-record", what });
     admin.insist("verify --deep").await?;
+    back_up(admin, &log).await?;
+    check_archived(admin, &log, 1, &format!("before\n{ONLY_ARCHIVED}\n")).await?;
+    check_archived(admin, &log, 2, &records).await?;
     checks::before_retiring(context.world, site).await?;
     site.remove_data();
+    Ok(())
+}
+
+/// Runs a command whose last option is the archive's folder, which may have spaces in its path.
+async fn with_archive(admin: &Admin<'_>, args: &[&str]) -> Result<()> {
+    admin.context.note(format!("quorate {} ARCHIVE", args.join(" ")));
+    let mut command = admin.site.cli(args)?;
+    command.arg(admin.site.dir().join("archive-of-fork"));
+    commands::run(command).await.map(drop)
+}
+
+async fn back_up(admin: &Admin<'_>, log: &str) -> Result<()> {
+    with_archive(admin, &["archive", "run", "--once", "--logs", log, "--to"]).await
+}
+
+async fn check_archived(admin: &Admin<'_>, log: &str, round: u32, expected: &str) -> Result<()> {
+    let prefix = format!("round-{round}/");
+    let option = format!("--round={round}");
+    with_archive(admin, &["restore", "--yes", &option, "--prefix", &prefix, "--archive"]).await?;
+    let records = admin.run(&format!("read {prefix}{log}")).await?;
+    let what = format!("in round {round}, {log} has {records:?} instead of {expected:?}");
+    ensure!(records == expected, Finding { name: "archive-differs-from-fork", what });
     Ok(())
 }
 

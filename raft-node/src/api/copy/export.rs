@@ -5,8 +5,10 @@ use std::{sync::Arc, time::Duration};
 use futures::{StreamExt, stream::BoxStream};
 use quorate_proto::{
     copy::v1::{
-        Confirm, CutEnd, ExportRequest, ExportResponse, Open, Opened, export_request::Step,
+        Confirm, CutEnd, ExportRequest, ExportResponse, HistoryPoint, Open, Opened,
+        export_request::Step,
     },
+    placement::was_restored,
     v1::{Consistency, Effect, ErrorKind, Level},
 };
 use quorate_state_machine::{
@@ -247,7 +249,12 @@ impl Export {
             }
         }
         let view = self.view(group).await?;
-        open.history.map(|point| past::check_history(&view, point)).transpose()?;
+        let term = view.applied().unwrap_or_default().term.0;
+        // An archive keeps its earlier rounds when it follows a fork. A mirror would drop records.
+        let follows = |point: &HistoryPoint| link.is_none() && was_restored(point.term, term);
+        if let Some(point) = open.history.filter(|point| !follows(point)) {
+            past::check_history(&view, point)?;
+        }
         link.map(|link| check_source(&view, link, open.link_term)).transpose()?;
         let layout = context.replicas.layout();
         if !covers(layout, view.share()) {
@@ -259,6 +266,7 @@ impl Export {
             splits: layout.splits(),
             heir: layout.heir(),
             node_id: context.node_id,
+            term,
             term_at_index: view.term_at(LogIndex(open.log_index))?.map(|t| t.0),
             salvaged: salvaged.and_then(|groups| groups.get(&group)).cloned(),
         })

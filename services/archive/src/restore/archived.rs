@@ -13,6 +13,7 @@ use super::{
     parts::{self, Kind, Part},
     plan::{self, Log, Stage},
     point::{self, explained},
+    target::Target,
 };
 use crate::{
     groups,
@@ -66,6 +67,7 @@ impl Archived {
     pub async fn open(
         archive: Archive,
         args: &RestoreArgs,
+        target: &Target,
         earlier: Option<&Label>,
         notes: &mut Vec<String>,
     ) -> Result<Self, Failure> {
@@ -76,7 +78,12 @@ impl Archived {
             Some(label) => Some(label.exact_ms).filter(|ms| *ms > 0),
         };
         let Salvaged { point, lost: lost_rounds } = match (earlier, args.round) {
-            (None, None) => point::at(&archive, &chains, at_ms).await?,
+            (None, None) => match args.group.zip(target.emptied_in_term) {
+                Some((group, term)) if at_ms.is_none() => {
+                    point::before_restore(&archive, group, term).await?
+                }
+                _ => point::at(&archive, &chains, at_ms).await?,
+            },
             (None, Some(number)) => point::numbered(&archive, &chains, number).await?,
             (Some(label), _) => match archive.salvage(label.chain, label.round).await {
                 Err(gone @ Error::NoSuchRound { .. }) => {

@@ -20,8 +20,9 @@ const POLL: Duration = Duration::from_millis(200);
 /// The survivor may have to wait for requests that use its old replica.
 const STARTS_WITHIN: Duration = Duration::from_secs(120);
 
-const COPIES: &str = "an archiver or a mirror that has more of the group than its fork stops, and \
-    keeps what it has; the manual's page \"Restoring one group\" shows how to continue";
+const COPIES: &str = "an archiver follows the fork, and keeps its earlier rounds. A mirror that has \
+    more than the fork stops, and keeps what it has; the manual's page \"Restoring one group\" shows \
+    how to continue";
 
 pub(super) struct Group {
     pub number: u32,
@@ -108,9 +109,9 @@ impl Group {
         vec![
             self.warning(),
             "logs of the group that are not listed here are lost".to_owned(),
-            "stop the applications that create missing logs until the restore has finished".to_owned(),
-            "the archiver will exit, and needs a new folder; mirrors stop until they follow the fork"
+            "stop the applications that create missing logs until the restore has finished"
                 .to_owned(),
+            COPIES.to_owned(),
         ]
     }
 

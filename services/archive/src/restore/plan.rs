@@ -166,7 +166,8 @@ impl Plan {
         let (mut logs, mut notes) = (BTreeMap::new(), Vec::new());
         let mut archived = None;
         if let Some(archive) = archive {
-            let mut opened = Archived::open(archive, args, earlier.as_ref(), &mut notes).await?;
+            let mut opened =
+                Archived::open(archive, args, target, earlier.as_ref(), &mut notes).await?;
             logs = opened.logs(args, &mut notes).await?;
             if let Some(number) = args.group {
                 group::select(number, &mut logs, &opened, target)?;

@@ -64,6 +64,22 @@ pub(super) async fn at(
     Ok(found)
 }
 
+/// The last round before a group was emptied. A running archiver has followed it since.
+pub(super) async fn before_restore(
+    archive: &Archive,
+    group: u32,
+    term: u64,
+) -> Result<Salvaged, Failure> {
+    let found = explained(archive, archive.round_before_restore(group, term).await).await?;
+    let header = found.ok_or_else(|| {
+        Failure::refused(format!(
+            "the archive has no round of group {group} from before its restore"
+        ))
+        .advise("name an archive that was written before the outage")
+    })?;
+    explained(archive, archive.salvage(header.chain, header.round).await).await
+}
+
 /// The round with this number.
 pub(super) async fn numbered(
     archive: &Archive,

@@ -29,6 +29,8 @@ pub(super) struct Target {
     pub logs: BTreeMap<String, LogInfo>,
     /// The links that the caller may see, once for each group.
     pub links: Vec<LinkStatus>,
+    /// With `--group`, the term of that group if an earlier step has emptied it.
+    pub emptied_in_term: Option<u64>,
     /// The unavailable groups. No pattern needs them, but a topic's further partitions may.
     missing_groups: Vec<u32>,
 }
@@ -56,6 +58,9 @@ impl Target {
         let opened =
             try_join_all(needed.iter().map(|group| open(&client, *group, example))).await?;
         let first = opened.first().expect("every pattern can match in some group");
+
+        let emptied = needed.iter().zip(&opened).find(|(group, _)| args.group == Some(**group));
+        let emptied_in_term = emptied.map(|(_, opened)| opened.term);
 
         let mut stems: Vec<String> = stems.into_iter().map(|(stem, _)| stem).collect();
         if args.prefix().is_empty() && args.selects(AUDIT_LOG) {
@@ -90,6 +95,7 @@ impl Target {
             layout,
             logs,
             links,
+            emptied_in_term,
             missing_groups,
         })
     }

@@ -14,6 +14,7 @@ use quorate_client::{Client, ErrorKind, copy::Export};
 use quorate_kit::{exit::Failure, output::units, shell};
 use quorate_proto::{
     copy::v1::{Cut, CutEnd, ExportResponse, KnownLog, Open, Opened},
+    placement::was_restored,
     route::Layout,
     v1::LogInfo,
 };
@@ -186,11 +187,17 @@ impl Exports {
             // A group that was never archived has no position.
             let position = positions.get(group as usize).filter(|end| end.log_index > 0);
             let terms = opened.term_at_index.zip(position.map(|end| end.term));
-            if terms.is_some_and(|(term, archived)| term != archived) {
+            if terms.is_some_and(|(term, archived)| term != archived) && !self.is_restored(group) {
                 return Err(other_history(archive, &format!("group {group} has other entries")));
             }
         }
         Ok(())
+    }
+
+    /// Whether an open group was restored in place after the round that its export continues.
+    pub fn is_restored(&self, group: u32) -> bool {
+        let both = self.positions.get(group as usize).zip(self.streams.get(&group));
+        both.is_some_and(|(archived, export)| was_restored(archived.term, export.opened().term))
     }
 
     /// Requests a cut of every available group. The stream has the responses with their groups, and
@@ -201,10 +208,15 @@ impl Exports {
     ) -> LocalBoxStream<'_, Result<(u32, ExportResponse), Problem>> {
         // The node has the client's timeout to get a linearizable view, and then scans it.
         let timeout = self.client.timeout().saturating_mul(2);
+        let open = self.streams.keys().copied();
+        let restored: Vec<u32> = open.filter(|group| self.is_restored(*group)).collect();
         let cuts = self.streams.iter_mut().map(|(&group, export)| {
             export.request(Cut { without_batches });
-            stream::try_unfold(Some(export), move |export| next(export, group, timeout))
-                .boxed_local()
+            let is_restored = restored.contains(&group);
+            stream::try_unfold(Some(export), move |export| {
+                next(export, group, is_restored, timeout)
+            })
+            .boxed_local()
         });
         stream::select_all(cuts).boxed_local()
     }
@@ -230,12 +242,15 @@ impl Exports {
 async fn next(
     export: Option<&mut Export>,
     group: u32,
+    is_restored: bool,
     timeout: Duration,
 ) -> Result<Option<((u32, ExportResponse), Option<&mut Export>)>, Problem> {
     let Some(export) = export else { return Ok(None) };
     let response = export.next_within(timeout).await.map_err(|error| match error.kind() {
         ErrorKind::Deadline => Problem::Stalled(timeout),
         ErrorKind::Corrupt => Problem::Unreadable(group, error),
+        // A mirror's copies keep their incarnations, and are behind until their runner has caught up.
+        ErrorKind::BadPosition if is_restored => Problem::Unreadable(group, error),
         _ => Problem::Cluster(error),
     })?;
     let rest = response.end.is_none().then_some(export);
@@ -245,8 +260,7 @@ async fn next(
 /// A cluster that was created again from the same configuration has the archive's cluster id.
 pub fn other_history(archive: &Archive, evidence: &str) -> Problem {
     let what = format!(
-        "{} is the archive of another cluster with the same id, or is ahead of a restored group: \
-         {evidence}",
+        "{} is the archive of another cluster with the same id: {evidence}",
         archive.location()
     );
     let advice = format!(

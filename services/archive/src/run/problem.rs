@@ -20,7 +20,7 @@ use crate::{
 #[derive(Debug)]
 pub enum Problem {
     Cluster(ClusterError),
-    /// The cut of this group has met damage.
+    /// The cut of this group has met damage, or a restored copy that is behind the archive.
     Unreadable(u32, ClusterError),
     Store(StoreError),
     /// A node has sent nothing for this long during a cut.

@@ -16,7 +16,7 @@ use super::{
     archiver::Archiver,
     cautions,
     clock::Clock,
-    exports::{Changes, other_history},
+    exports::{Changes, Exports, other_history},
     holds::{Holds, Watcher},
     principals,
     problem::{Problem, warn},
@@ -69,7 +69,9 @@ pub async fn start(
     let args = &RunArgs { logs: patterns, exclude, ..args.clone() };
     if let Some(archive) = &existing {
         exports.check(archive)?;
-        past.point.iter().try_for_each(|point| check_history(archive, point, &present))?;
+        past.point
+            .iter()
+            .try_for_each(|point| check_history(archive, point, &exports, &present))?;
     }
     check_exports(&client, args, existing.as_ref(), past.point.as_ref(), &present).await?;
     if args.tokens {
@@ -173,14 +175,19 @@ async fn past(archive: &Archive) -> Result<Past, Error> {
 }
 
 /// Checks that the cluster's present can follow from the archive's last round.
-fn check_history(archive: &Archive, point: &Point, present: &Changes) -> Result<(), Problem> {
+fn check_history(
+    archive: &Archive,
+    point: &Point,
+    exports: &Exports,
+    present: &Changes,
+) -> Result<(), Problem> {
     for (group, end) in &present.ends {
         let archived = point.header().positions.get(*group as usize);
         if archived.is_some_and(|archived| end.log_index < archived.log_index) {
             return Err(other_history(archive, &format!("group {group} is behind the archive")));
         }
     }
-    for log in &present.logs {
+    for log in present.logs.iter().filter(|log| !exports.is_restored(log.group)) {
         if let Some(archived) = point.log(&log.name).map(|archived| &archived.info)
             && archived.incarnation == log.incarnation
             && (archived.created_ms != log.created_ms || archived.next_offset > log.next_offset)
