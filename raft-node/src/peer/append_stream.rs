@@ -25,7 +25,7 @@ use quorate_state_machine::planted;
 
 use super::{
     client::{CallError, PeerClient},
-    confirmed::{Confirmed, Lost},
+    confirmed::{Asked, Confirmed, Lost},
     network::rpc_error,
     options::MAX_FRAME_ENTRY_BYTES,
     stats::PeerStats,
@@ -44,8 +44,7 @@ use crate::{
 struct Sent {
     /// When it was taken from openraft.
     at: Instant,
-    /// The term in which this node sent it.
-    term: u64,
+    asked: Asked,
     /// The peer's log reaches at least this log id once it has stored this frame.
     last: Option<RaftLogId>,
 }
@@ -60,9 +59,8 @@ impl InFlight {
         self.0.lock()
     }
 
-    fn push(&self, part: &AppendRequest) {
-        let term = part.vote.leader_id.term;
-        self.lock().push_back(Sent { at: runtime::now(), term, last: part.last_log_id() });
+    fn push(&self, part: &AppendRequest, asked: Asked) {
+        self.lock().push_back(Sent { at: runtime::now(), asked, last: part.last_log_id() });
     }
 
     fn oldest(&self) -> Option<Instant> {
@@ -115,11 +113,11 @@ impl AppendStream {
         let (identity, group) = (client.me().frame_to(to.node_id, replica), replica.group.0);
         let requests = confirmed.clone();
         let frames = input.flat_map(move |request| {
-            requests.request(request.vote.leader_id.term);
+            let asked = requests.request(request.vote.leader_id.term);
             let parts = split_request(request, MAX_FRAME_ENTRY_BYTES);
             let (sent, identity) = (sent.clone(), identity.clone());
             stream::iter(parts.into_iter().map(move |part| {
-                sent.push(&part);
+                sent.push(&part, asked);
                 append_frame(Some(identity.clone()), session, part)
             }))
         });
@@ -149,7 +147,7 @@ impl AppendStream {
         match append_result(&reply) {
             Ok(Ok(result)) => {
                 if let Some(sent) = self.in_flight.answered() {
-                    self.check_confirmed(sent.term, &result)?;
+                    self.check_confirmed(sent.asked, &result)?;
                 }
                 if let Ok(matched) = &result
                     && self.reported.is_some()
@@ -165,11 +163,11 @@ impl AppendStream {
     }
 
     /// Checks that the peer still has what it has confirmed.
-    fn check_confirmed(&self, term: u64, result: &AppendResult) -> Result<(), CallError> {
+    fn check_confirmed(&self, asked: Asked, result: &AppendResult) -> Result<(), CallError> {
         match result {
-            Ok(Some(matched)) => self.confirmed.matches(term, matched.index),
+            Ok(Some(matched)) => self.confirmed.matches(asked, matched.index),
             Err(AppendRefusal::Conflict { log_id: at, .. }) => {
-                if let Err(lost) = self.confirmed.conflicts(term, at.index) {
+                if let Err(lost) = self.confirmed.conflicts(asked, at.index) {
                     return Err(self.lost_entries(lost, at.index));
                 }
             }
