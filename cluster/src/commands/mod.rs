@@ -186,8 +186,9 @@ fn online(
             interrupted = interrupt(), if !handles_interrupts => Err(interrupted),
         }
     });
-    // Don't wait for a thread that may be reading stdin.
-    runtime.shutdown_timeout(Duration::ZERO);
+    // A thread may be reading stdin. The idle ones get time to exit: detaching a thread while it
+    // exits can crash the C library.
+    runtime.shutdown_timeout(Duration::from_millis(100));
     ended
 }
 
