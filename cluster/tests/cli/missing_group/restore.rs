@@ -131,7 +131,9 @@ fn a_survivor_that_is_behind_is_forked_and_the_lost_records_can_be_salvaged() {
     await_archive(&source, &folder);
     source.ok(&["restore", "--archive", &folder, "--logs", "yonder", "--prefix", "new/", "--yes"]);
     assert_eq!(source.ok(&["read", "new/yonder"]), "before\nkept\nforked\n");
-    source.paste_ok(&warning.split('`').nth(1).unwrap().replace("LOG", "yonder --yes"));
+    assert!(warning.contains("records of log \"yonder\"."), "{warning}");
+    let hint = warning.split('`').nth(1).unwrap().replace("LOG", "yonder --yes");
+    source.paste_ok(&hint.replace("ADMIN_PROFILE", &source.profile));
     assert_eq!(source.ok(&["read", "lost/yonder"]), "before\nkept\nlost\n");
     drop(archiver);
     source.ok(&["archive", "verify", &folder]);
@@ -283,8 +285,12 @@ fn a_topic_without_a_survivor_gets_its_partitions_and_offsets_back_from_a_runnin
     fails_with(&cluster, &RESTORE, "no usable replica");
     // As if the command with the archive had been killed after its first step.
     cluster.ok(&[&RESTORE[..], &["--force"]].concat());
-    await_line(&cluster, &archiver, "group 2 was restored");
+    drop(archiver);
+    append(&cluster, "yonder", "created too early");
+    let once = ["archive", "run", "--to", &folder, "--once", "--timeout", "4s"];
+    fails_with(&cluster, &once, "group 2 is unavailable, so only");
     cluster.ok(&[&RESTORE[..], &["--archive", &folder]].concat());
+    let _archiver = start_archiver(&cluster, &folder);
 
     for log in &logs {
         append(&cluster, log, "third");

@@ -5,8 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::{StreamExt, stream::BoxStream};
 use quorate_proto::{
     copy::v1::{
-        Confirm, CutEnd, ExportRequest, ExportResponse, HistoryPoint, Open, Opened,
-        export_request::Step,
+        Confirm, CutEnd, ExportRequest, ExportResponse, Open, Opened, export_request::Step,
     },
     placement::was_restored,
     v1::{Consistency, Effect, ErrorKind, Level},
@@ -250,10 +249,13 @@ impl Export {
         }
         let view = self.view(group).await?;
         let term = view.applied().unwrap_or_default().term.0;
-        // An archive keeps its earlier rounds when it follows a fork. A mirror would drop records.
-        let follows = |point: &HistoryPoint| link.is_none() && was_restored(point.term, term);
-        if let Some(point) = open.history.filter(|point| !follows(point)) {
-            past::check_history(&view, point)?;
+        match open.history {
+            // An archive keeps its earlier rounds when it follows a fork. A mirror would drop records.
+            Some(point) if link.is_none() && was_restored(point.term, term) => {
+                past::check_refilled(context, group, &view)?;
+            }
+            Some(point) => past::check_history(&view, point)?,
+            None => {}
         }
         link.map(|link| check_source(&view, link, open.link_term)).transpose()?;
         let layout = context.replicas.layout();

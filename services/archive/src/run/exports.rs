@@ -196,8 +196,13 @@ impl Exports {
 
     /// Whether an open group was restored in place after the round that its export continues.
     pub fn is_restored(&self, group: u32) -> bool {
-        let both = self.positions.get(group as usize).zip(self.streams.get(&group));
-        both.is_some_and(|(archived, export)| was_restored(archived.term, export.opened().term))
+        let both = self.positions.get(group as usize).zip(self.term(group));
+        both.is_some_and(|(archived, term)| was_restored(archived.term, term))
+    }
+
+    /// The term in which a group's export was opened.
+    pub fn term(&self, group: u32) -> Option<u64> {
+        self.streams.get(&group).map(|export| export.opened().term)
     }
 
     /// Requests a cut of every available group. The stream has the responses with their groups, and

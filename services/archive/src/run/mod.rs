@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `start`, `cautions`, `archiver` | the checks at the start, and the state that the parts below share |
 //! | `exports`, `rounds` | cuts of the cluster's groups, and storing them in a chain |
+//! | `forks` | the archived records that a restored group lacks |
 //! | `unreadable` | the groups that are left out because of damage |
 //! | `topics` | extending the patterns to whole topics |
 //! | `clock` | the time of rounds |
@@ -25,6 +26,7 @@ mod archiver;
 mod cautions;
 mod clock;
 mod exports;
+mod forks;
 mod holds;
 mod keys;
 pub mod metrics;

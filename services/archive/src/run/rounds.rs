@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use quorate_archive::{Committed, Draft, Error, Outcome, Writer, format::Header, planted};
+use quorate_archive::{Committed, Draft, Error, Outcome, Writer, planted};
 use quorate_client::{Client, ErrorKind};
 use quorate_kit::{
     exit::Failure,
@@ -14,15 +14,15 @@ use quorate_kit::{
     output::{json_text, progress::Progress, units},
     sdk,
     service::Site,
-    shell,
 };
-use quorate_proto::{copy::v1::Open, groups::name_groups, placement::was_restored, v1::LogInfo};
+use quorate_proto::{copy::v1::Open, groups::name_groups, v1::LogInfo};
 use serde::Serialize;
 use tokio::time::MissedTickBehavior;
 
 use super::{
     archiver::Archiver,
     exports::Exports,
+    forks::Forks,
     metrics, principals,
     problem::{Problem, warn},
     timing::MINUTE,
@@ -209,7 +209,7 @@ impl<'a> Rounds<'a> {
         };
         let mut requested = (Instant::now(), archiver.clock.now().earliest_ms);
         writer.set_groups(exports.cluster().groups);
-        let earlier = writer.point().header().clone();
+        let forks = Forks::pending(writer.point(), &exports);
         let mut draft = writer.begin(requested.1);
         draft.skip(missing.layout, &missing.groups).await?;
         self.principals.add_to(&mut draft, &missing, is_full_copy).await?;
@@ -261,7 +261,7 @@ impl<'a> Rounds<'a> {
             archiver.partial_topics.replace(topics::partial(&archiver.args.logs, point));
             archiver.exposure.set(archiver.exposure.get().after_round(requested.0));
         }
-        note_forks(archiver, &earlier, point.header());
+        forks.report(archiver, point);
         note_missing(archiver, &missing_groups, is_first);
         note_unreadable(archiver, &unreadable_logs);
         missing_groups.extend(unreadable.into_keys());
@@ -315,23 +315,6 @@ fn is_mismatch(problem: &Problem) -> bool {
     match problem {
         Problem::Cluster(error) => error.kind() == ErrorKind::BadPosition,
         other => matches!(other, Problem::Store(Error::BadCut { .. } | Error::Rewound { .. })),
-    }
-}
-
-/// Reports the groups that were restored in place between two rounds of a chain.
-fn note_forks(archiver: &Archiver, earlier: &Header, later: &Header) {
-    let Header { chain, round, .. } = earlier;
-    for (group, (before, after)) in earlier.positions.iter().zip(&later.positions).enumerate() {
-        if before.log_index == 0 || !was_restored(before.term, after.term) {
-            continue;
-        }
-        let location = shell::word(archiver.archive.location());
-        let text = format!(
-            "group {group} was restored, and the archive continues with its fork. If the fork lacks \
-             records of a log, copy them before --keep deletes chain {chain}: `quorate restore \
-             --archive {location} --round {chain}:{round} --prefix lost/ --logs LOG`"
-        );
-        warn(archiver.output, &text);
     }
 }
 

@@ -73,7 +73,8 @@ pub async fn start(
             .iter()
             .try_for_each(|point| check_history(archive, point, &exports, &present))?;
     }
-    check_exports(&client, args, existing.as_ref(), past.point.as_ref(), &present).await?;
+    check_exports(&client, args, existing.as_ref(), past.point.as_ref(), &exports, &present)
+        .await?;
     if args.tokens {
         principals::with_tokens(&client).await?;
     } else if past.point.as_ref().is_some_and(|point| point.header().has_tokens) {
@@ -205,6 +206,7 @@ async fn check_exports(
     args: &RunArgs,
     archive: Option<&Archive>,
     last: Option<&Point>,
+    exports: &Exports,
     present: &Changes,
 ) -> Result<(), Problem> {
     let open =
@@ -212,6 +214,8 @@ async fn check_exports(
     let history = last.map_or(&[][..], |point| &point.header().history[..]);
     let available = present.ends.iter().map(|&(group, _)| {
         let history = history.iter().find(|point| point.group == group).copied();
+        // An unfinished restore of one group must not keep the archiver from starting.
+        let history = history.filter(|_| !exports.is_restored(group));
         client.export(Open { group, history, ..open.clone() }, Vec::new())
     });
     match (futures::future::try_join_all(available).await, archive) {
