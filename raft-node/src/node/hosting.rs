@@ -207,8 +207,11 @@ impl<L: RaftLog + LogSize> Groups<L> {
     ) -> Result<(), GroupError> {
         let (data_dir, initial) =
             (self.data_dir().to_owned(), self.context.replicas.layout().initial());
-        let found = runtime::blocking(move || replicas_on_disk(&data_dir)).await;
-        let found = found.map_err(|e| storage("the data directory", e))?;
+        let found = match runtime::blocking(move || replicas_on_disk(&data_dir)).await {
+            // An exit would make the loss final. The repair reports it, and puts the files back.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            found => found.map_err(|e| storage("the data directory", e))?,
+        };
         deleted.retain(|replica| found.contains(replica));
         for replica in found {
             let Some(placed) = map.group(replica.group.0) else { continue };
