@@ -25,6 +25,9 @@ pub(super) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Flow-control window of a connection, shared by its streams.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
+/// Largest HTTP/2 frame accepted. The default (16 KiB) would split an answer into many.
+const FRAME_BYTES: u32 = 256 * 1024;
+
 /// Exports cross long distances, so they have a connection of their own, whose windows are this many times larger:
 /// enough for 160 MB/s at a round trip of 100 ms.
 const EXPORT_WINDOWS: u32 = 4;
@@ -99,6 +102,7 @@ impl Connections {
             .map_err(|e| Error::invalid(format!("{to} is not the address of a node: {e}")))?
             .initial_stream_window_size(windows * STREAM_WINDOW_BYTES)
             .initial_connection_window_size(windows * CONNECTION_WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES)
             .http2_keep_alive_interval(KEEPALIVE.interval)
             .keep_alive_timeout(LONGEST_TRANSFER);
         let progress = self.progress(to);
