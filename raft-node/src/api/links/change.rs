@@ -96,12 +96,14 @@ pub(in crate::api) async fn change(
     request: wire::ChangeLinkRequest,
     deadline: Deadline,
 ) -> Result<wire::ChangeLinkResponse, ApiError> {
-    let (id, key) = (group(context, request.group)?, key(request.link.as_ref())?);
+    let id = group(context, request.group)?;
+    let key = key(request.link.as_ref())?;
     let change = link_change(context, id, request.change)?;
     levels::needs(context, id, FormatLevel::MIRRORS, "a mirror").await?;
     let replica = context.replicas.get(id)?;
     check_splits(context, &replica.group().view()?, request.link.as_ref())?;
-    let (name, by) = (key.name.clone(), caller.name().map(ToString::to_string));
+    let name = key.name.clone();
+    let by = caller.name().map(ToString::to_string);
     let command = ChangeLink { key, change };
     if command.concerns_topics() {
         levels::needs(

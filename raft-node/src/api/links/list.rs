@@ -79,7 +79,8 @@ pub(in crate::api) async fn forks(
     request: wire::ListForksRequest,
     deadline: Deadline,
 ) -> Result<wire::ListForksResponse, ApiError> {
-    let (id, key) = (group(context, request.group)?, key(request.link.as_ref())?);
+    let id = group(context, request.group)?;
+    let key = key(request.link.as_ref())?;
     let view = read::view(context, id, None, deadline).await?.state;
     check_splits(context, &view, request.link.as_ref())?;
     let found = view.forks(&find(&view, &key)?.key, &request.page_token, MAX_PAGE)?;

@@ -32,7 +32,8 @@ pub(in crate::api) async fn prove(
     request: wire::ProveRequest,
     _: Deadline,
 ) -> Result<wire::ProveResponse, ApiError> {
-    let (key, report) = (key(request.link.as_ref())?, request.runner.map(report).transpose()?);
+    let key = key(request.link.as_ref())?;
+    let report = request.runner.map(report).transpose()?;
     let is_restricted = !refused_patterns(context, &caller, &key.patterns)?.is_empty();
     let round = (&request.ticket[..], Duration::from_millis(request.source_age_ms));
     let mut links = Vec::new();

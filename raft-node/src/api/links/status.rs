@@ -41,7 +41,8 @@ pub(super) fn status(
     view: &ReadView,
     link: &Link,
 ) -> Result<LinkStatus, ApiError> {
-    let (copy, applied) = ((group, link.generation), view.applied().unwrap_or_default().index);
+    let copy = (group, link.generation);
+    let applied = view.applied().unwrap_or_default().index;
     // A split ends the run, and the next one need not wait for it.
     let heard = context.origins.runner(copy).filter(|_| link.run > 0);
     let runner =
