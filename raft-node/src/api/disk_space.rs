@@ -1,10 +1,15 @@
-//! Which commands a leader accepts while disks are full.
+//! Which commands a leader accepts while its voters can't store more.
+
+use std::sync::atomic::Ordering;
 
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{command::Command, limits::REMOVAL_KEY_BYTES, types::LogName};
 
 use super::errors::ApiError;
-use crate::{raft::group::Group, write::admission::DiskAdmission};
+use crate::{
+    raft::group::{Group, Role},
+    write::admission::DiskAdmission,
+};
 
 /// Refuses a command that stores records, unless they all delete keys of tables. In another log, a
 /// deletion frees nothing.
@@ -15,6 +20,15 @@ pub(super) fn check(
 ) -> Result<(), ApiError> {
     if !needs_disk_space(command) {
         return Ok(());
+    }
+    if group.state().damage.refuses_appends.load(Ordering::Acquire) && group.role() == Role::Leader
+    {
+        let why = format!(
+            "too many replicas of group {} wait for a repair; the request had no effect. \
+             `quorate status` shows what they need",
+            group.id
+        );
+        return Err(ApiError::of(ErrorKind::Unavailable, why));
     }
     let Err(full) = disk.check(group) else { return Ok(()) };
     let Some(logs) = deletes_from(command) else { return Err(full.into()) };

@@ -131,6 +131,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
 
         let reserve = settings.reserve.clone();
         let rule = settings.compaction;
+        let fitness = self.host.builds().fitness.clone();
         let groups = self.layout.clone();
         let heard = contact.clone();
         let heard = move || heard.age().is_some();
@@ -150,7 +151,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
                 reserve,
                 rule.flush_interval,
             )),
-            runtime::spawn(compaction::run(group.clone(), log, rule, catching_up)),
+            runtime::spawn(compaction::run(group.clone(), log, rule, catching_up, fitness)),
             runtime::spawn(group.clone().watch(heard, self.past_members.clone())),
             runtime::spawn(group.clone().keep_time(settings.timing)),
             runtime::spawn(report_failure(group.clone(), self.failed.clone())),

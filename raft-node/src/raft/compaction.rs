@@ -2,15 +2,16 @@
 //! The decision is a pure function of sizes in bytes and of the followers' progress; a task carries
 //! it out.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_state_machine::types::LogIndex;
 
 use super::{
+    backlog,
     catching_up::{CatchingUp, Progress},
     group::{Group, Role},
 };
-use crate::{log_store::GroupLog, runtime};
+use crate::{fitness::Fitness, log_store::GroupLog, runtime};
 
 /// Time between decisions. The log grows far less than any sensible `retain_bytes` in a second.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -135,25 +136,14 @@ fn observe(
     }
 }
 
-/// A replica that waits for a repair purges nothing, so its entries keep all segments that the node
-/// writes. Once it takes no more entries, the log moves them (`log_store::resting`).
-fn bound_unapplied(group: &Group, log: &impl LogSize, rule: &Rule) {
-    let signals = &group.state().damage;
-    if !signals.blocks_apply.load(Ordering::Acquire) {
-        signals.refuses_entries.store(false, Ordering::Release);
-        return;
-    }
-    let vitals = group.vitals();
-    let kept_bytes = log.bytes_between(vitals.snapshot_index.0, vitals.last_log_index.0);
-    if kept_bytes > rule.retain_bytes * CATCH_UP_FACTOR
-        && !signals.refuses_entries.swap(true, Ordering::AcqRel)
-    {
-        tracing::warn!(group = group.id.0, "the replica takes no more entries until its repair");
-    }
-}
-
 /// Decides and acts for one group until its core stops.
-pub async fn run(group: Group, log: impl LogSize, rule: Rule, transfers: CatchingUp) {
+pub async fn run(
+    group: Group,
+    log: impl LogSize,
+    rule: Rule,
+    transfers: CatchingUp,
+    fitness: Arc<Fitness>,
+) {
     let mut progress = Progress::default();
     let mut last_flush = runtime::now();
     loop {
@@ -161,7 +151,7 @@ pub async fn run(group: Group, log: impl LogSize, rule: Rule, transfers: Catchin
         if group.vitals().stopped.is_some() {
             return;
         }
-        bound_unapplied(&group, &log, &rule);
+        backlog::decide(&group, &log, rule.retain_bytes * CATCH_UP_FACTOR, &fitness);
         if last_flush.elapsed() >= rule.flush_interval {
             let store = group.store();
             if let Err(error) = runtime::blocking(move || store.flush()).await {

@@ -6,6 +6,7 @@
 //!   protects a snapshot from deletion.
 //! - `group` is one Raft group for the rest of the crate, and `members` changes its members.
 //! - `compaction` and `catching_up` decide when to take snapshots and to purge the log.
+//! - `backlog` bounds the log of a replica that waits for a repair.
 //! - `space` and `early_purge` free disk space; `stall` answers callers while the disk hangs.
 //! - `suspicion` holds commands and decides pre-votes while a leader may be gone.
 //! - `tail_cache` keeps the newest batches in memory, and `log_matches_state` checks a start.
@@ -13,6 +14,7 @@
 //! - `replay` applies the whole log of a stopped node, without consensus; `fork` makes the first
 //!   state of a restored group.
 
+mod backlog;
 pub mod catching_up;
 pub mod compaction;
 pub mod early_purge;

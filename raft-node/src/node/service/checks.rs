@@ -1,6 +1,9 @@
 //! Writes this node's report, and checks its paths to the voters of its groups.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 use quorate_proto::raft::v1::{PathState, PeerPaths, ServiceReport};
@@ -91,7 +94,11 @@ impl Checks {
         let peers = self.peers.iter_mut();
         let paths =
             peers.map(|(id, peer)| peer.tick(&self.client, round, reports.get(id))).collect();
+        let is_backlogged =
+            |group: &&Group| group.state().damage.is_backlogged.load(Ordering::Acquire);
+        let backlogged = group_set::of(groups.iter().filter(is_backlogged).map(|group| group.id));
         fitness.update_own(|report| {
+            report.backlogged = backlogged;
             report.paths = paths;
             report.answers_checks = !is_overloaded;
             report.certificate_expired = has_expired;

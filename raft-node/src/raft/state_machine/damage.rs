@@ -107,8 +107,12 @@ pub struct DamageSignals {
     pub is_replacing: AtomicBool,
     /// Apply has met damage, and waits for a new state.
     pub blocks_apply: AtomicBool,
-    /// It has waited for so long that the replica takes no more entries (`raft::compaction`).
+    /// The replica has reached its limit of unapplied entries. `raft::backlog` sets this and the next two.
+    pub is_backlogged: AtomicBool,
+    /// It takes no more entries, because the group commits without it.
     pub refuses_entries: AtomicBool,
+    /// The group commits only with a backlogged replica.
+    pub refuses_appends: AtomicBool,
     /// The core has applied the entries that it starts with.
     pub has_started: AtomicBool,
     /// Damage has kept it from that.

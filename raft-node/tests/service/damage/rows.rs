@@ -1,9 +1,9 @@
 //! Replicas repair each other's rows of tables, and a row that is lost everywhere ends no node.
 
-use quorate_proto::v1::{AppendRequest, CreateLogRequest, GetKeysRequest};
+use quorate_proto::v1::{AppendRequest, CreateLogRequest, Effect, GetKeysRequest};
 
 use super::*;
-use crate::service::tables::put;
+use crate::service::{append_if, cluster::detail, tables::put};
 
 fn set(keys: Range<u64>) -> AppendRequest {
     put(keys.map(|key| (format!("{key:04}"), marker(key).repeat(20).into_bytes())), Vec::new())
@@ -84,19 +84,48 @@ async fn a_node_starts_although_its_replica_cannot_apply_an_entry() {
     assert!((0..3).all(|n| scene.cluster.is_running(n)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_cannot_apply_stops_taking_entries_and_catches_up_after_its_repair() {
-    // Keys that all replicas have lost keep node 3 from getting a new state.
+/// These nodes have damage in row 400. Keys that all replicas have lost keep them from getting a new state.
+async fn with_unrepairable_row(nodes: Range<usize>) -> Scene {
     let mut scene = Scene::start(TABLE, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
     scene.append(RECORDS).await;
     add_table(&scene).await;
     let damage = |scene: &Scene, n| {
         super::lost::destroy_a_key(scene, n);
-        if n == 2 {
+        if nodes.contains(&n) {
             damage_row(scene, n, 400);
         }
     };
     scene.damage_all(SCRUB, damage).await;
+    scene
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_majority_that_cannot_apply_refuses_appends_and_still_gives_records_up() {
+    let scene = with_unrepairable_row(1..3).await;
+    let client = sdk(&scene.cluster);
+    client.table("t").write().put("0400", "new").commit().await.expect("node 1 applies it");
+    let filler = quorate_local::noise(0, 500_000);
+    let fill = async || {
+        append_if(&mut scene.cluster.logs(0), "filler", &[&filler], Default::default()).await
+    };
+    let is_refused = async || match fill().await {
+        Err(status) if status.message().contains("wait for a repair") => Ok(status),
+        other => Err(format!("{other:?}")),
+    };
+    let refusal = detail(&until(TIMEOUT, is_refused).await.expect("a bound"));
+    assert_eq!((refusal.kind(), refusal.effect()), (ErrorKind::Unavailable, Effect::None));
+
+    let lost = scene.advised_loss(0).await;
+    until(TIMEOUT, || scene.give_up(lost.clone(), &[])).await.expect("placeholders");
+    for n in 1..3 {
+        scene.repaired(n, "group 0").await;
+    }
+    client.append("filler", ["again"]).await.expect("appends resume");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_cannot_apply_stops_taking_entries_and_catches_up_after_its_repair() {
+    let scene = with_unrepairable_row(2..3).await;
     let client = sdk(&scene.cluster);
     client.table("t").write().put("0400", "new").commit().await.expect("two replicas apply it");
     let fill = async || client.append("filler", [quorate_local::noise(0, 500_000)]).await;
