@@ -207,11 +207,8 @@ impl<L: RaftLog + LogSize> Groups<L> {
     ) -> Result<(), GroupError> {
         let (data_dir, initial) =
             (self.data_dir().to_owned(), self.context.replicas.layout().initial());
-        let found = match runtime::blocking(move || replicas_on_disk(&data_dir)).await {
-            // An exit would make the loss final. The repair reports it, and puts the files back.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            found => found.map_err(|e| storage("the data directory", e))?,
-        };
+        let found = runtime::blocking(move || replicas_on_disk(&data_dir)).await;
+        let found = found.map_err(|e| storage("the data directory", e))?;
         deleted.retain(|replica| found.contains(replica));
         for replica in found {
             let Some(placed) = map.group(replica.group.0) else { continue };
@@ -243,8 +240,10 @@ impl<L: RaftLog + LogSize> Groups<L> {
         };
         let (mut maps, mut deleted) =
             (replicas.first().group().state().watch_placement(), BTreeSet::new());
+        let mut has_failed = false;
         loop {
-            let has_waiting = this.upgrade().is_some_and(|this| !this.waiting.is_empty());
+            let has_waiting =
+                has_failed || this.upgrade().is_some_and(|this| !this.waiting.is_empty());
             tokio::select! {
                 biased;
                 () = replicas.known.changed() => {}
@@ -256,8 +255,12 @@ impl<L: RaftLog + LogSize> Groups<L> {
                 Ok(Some(map)) => this.delete(&map, &mut deleted).await,
                 other => other.map(drop),
             };
+            has_failed = done.is_err();
             if let Err(error) = done {
-                return this.fail(error.into());
+                if !this.context.repair.has_lost_files().await {
+                    return this.fail(error.into());
+                }
+                tracing::warn!(%error, "replicas start and stop when the lost files are back");
             }
         }
     }

@@ -255,8 +255,8 @@ async fn watch(parts: &RunningNode) -> Fatal {
         biased;
         fatal = watch_log_and_peers(&parts.config, &parts.log_store, &parts.peer_client) => fatal,
         fatal = different => fatal,
-        fatal = parts.groups.failed() => fatal,
-        fatal = stuck => fatal,
+        fatal = parts.groups.failed() => stop::after_failure(parts, fatal).await,
+        fatal = stuck => stop::after_failure(parts, fatal).await,
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use super::{running_node::RunningNode, serve::Servers};
+use super::{Fatal, running_node::RunningNode, serve::Servers};
 use crate::{
     api::context::{LAST_APPENDS, LAST_READS},
     hand_over,
     raft::group::Group,
+    repair::lost_files::PUT_BACK_WITHIN,
     runtime,
     shutdown::Phases,
 };
@@ -16,11 +17,6 @@ const DRAIN: Duration = LAST_APPENDS;
 
 /// Timeout for handing over the leadership of all groups.
 const HAND_OVER: Duration = Duration::from_secs(2);
-
-/// Timeout for the repair of deleted files, whose content ends with this process.
-const PUT_FILES_BACK: Duration = Duration::from_secs(20);
-
-const CHECK_FILES_EVERY: Duration = Duration::from_millis(100);
 
 /// Timeout for clients' calls and streams to end.
 const CLOSE_CLIENTS: Duration = Duration::from_secs(3);
@@ -37,6 +33,23 @@ const CLOSE_PEERS: Duration = Duration::from_secs(3);
 const FLUSH: Duration = Duration::from_secs(20);
 
 const POLL: Duration = Duration::from_millis(5);
+
+/// Puts lost files back before a failure ends the node. They may be its cause, and the exit would make
+/// their loss final.
+pub(super) async fn after_failure(parts: &RunningNode, fatal: Fatal) -> Fatal {
+    let repair = &parts.context.repair;
+    let put_back = async {
+        if repair.has_lost_files().await {
+            tracing::error!(%fatal, "this node exits when its files are back");
+            parts.context.stop.cancel();
+            repair.until_files_are_back().await;
+        }
+    };
+    if runtime::timeout(PUT_BACK_WITHIN, put_back).await.is_err() {
+        tracing::error!("this node exits although a start may miss some of its files");
+    }
+    fatal
+}
 
 pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
     // From here on new appends are refused with effect NONE, streams end, and the node is not
@@ -56,14 +69,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
             let all = groups.iter().map(|group| hand_over::before_stop(&parts.peer_client, group));
             runtime::join_all(all).await;
         })
-        .then("put files back", PUT_FILES_BACK, || async {
-            let repair = &parts.context.repair;
-            repair.check_files().await;
-            while repair.findings.has_lost_files() {
-                runtime::sleep(CHECK_FILES_EVERY).await;
-                repair.check_files().await;
-            }
-        })
+        .then("put files back", PUT_BACK_WITHIN, || parts.context.repair.until_files_are_back())
         .then("close clients", CLOSE_CLIENTS, || async move {
             stop_clients.cancel();
             // No error to handle: a panic aborts the process.

@@ -25,6 +25,11 @@ const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
 /// Within those bounds, a pause is this many times as long as the check before it.
 const PAUSE_PER_CHECK: u32 = 200;
 
+/// Timeout for the repair of deleted files before an exit.
+pub const PUT_BACK_WITHIN: Duration = Duration::from_secs(20);
+
+const CHECK_BEFORE_EXIT: Duration = Duration::from_millis(100);
+
 /// The files that belong to no group.
 pub(super) struct Watched {
     repair: Weak<Repair>,
@@ -57,6 +62,19 @@ impl Repair {
     pub async fn check_files(&self) {
         if let Some(watched) = self.files.get().cloned() {
             runtime::blocking(move || watched.check()).await;
+        }
+    }
+
+    /// Checks the files now, and returns whether a start would miss one.
+    pub async fn has_lost_files(&self) -> bool {
+        self.check_files().await;
+        self.findings.has_lost_files()
+    }
+
+    /// Resolves when a start would find all files. An exit waits for this, for at most [`PUT_BACK_WITHIN`].
+    pub async fn until_files_are_back(&self) {
+        while self.has_lost_files().await {
+            runtime::sleep(CHECK_BEFORE_EXIT).await;
         }
     }
 }

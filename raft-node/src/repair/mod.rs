@@ -20,7 +20,7 @@
 mod copies;
 pub mod findings;
 pub mod loss;
-mod lost_files;
+pub(crate) mod lost_files;
 pub mod node_files;
 mod patching;
 pub mod preload;

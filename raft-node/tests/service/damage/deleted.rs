@@ -1,6 +1,7 @@
 //! Files are deleted or replaced under running nodes. The scrub is off, because they must notice sooner.
 
 use super::*;
+use crate::service::placement;
 
 /// Each node has records that are only in its state, and some that are only in its Raft log.
 async fn scene(kind: Kind) -> Scene {
@@ -81,4 +82,56 @@ async fn single_small_files_are_put_back() {
         _ => delete(&dir.join("groups/0/CURRENT")),
     });
     all_repair_and_survive_a_crash(scene, "the files of").await;
+}
+
+/// Deletes a node's groups, and returns the file that keeps it from putting them back.
+fn block_groups(cluster: &Cluster, n: usize) -> PathBuf {
+    let groups = cluster.data_dir(n).join("groups");
+    cluster.pause(n);
+    delete(&groups);
+    fs::write(&groups, "").expect("a file in place of the directory");
+    cluster.resume(n);
+    groups
+}
+
+async fn logs(cluster: &Cluster, n: usize, text: &str) {
+    let look = async || cluster.log(n).contains(text).then_some(()).ok_or_else(|| cluster.log(n));
+    until(TIMEOUT, look).await.expect(text);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_placement_waits_for_its_files() {
+    let (cluster, _client) = placement::placed("groups = 2").await;
+    let [_, follower, _] = placement::roles(&cluster).await;
+    // With nothing to flush, only the search for dropped replicas meets the obstacle.
+    for group in 0..2 {
+        let request = TriggerSnapshotRequest { group };
+        cluster.admin(follower).trigger_snapshot(request).await.expect("a snapshot");
+    }
+    let obstacle = block_groups(&cluster, follower);
+    logs(&cluster, follower, "when the lost files are back").await;
+    delete(&obstacle);
+    let scene = Scene { cluster, kind: BLOB, incarnation: 0, records: 0 };
+    scene.repaired(follower, "the files of group 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_group_fails_puts_its_files_back_before_it_exits() {
+    let mut scene =
+        Scene::filled(BLOB, &format!("{NO_SCRUB}[state]\nflush_interval_s = 1\n")).await;
+    let obstacle = block_groups(&scene.cluster, 2);
+    // RocksDB refuses all writes after a flush has failed.
+    let client = sdk(&scene.cluster);
+    let has_failed = async || {
+        client.append("filler", [quorate_local::noise(0, 100_000)]).await.expect("a majority");
+        let log = scene.cluster.log(2);
+        log.contains("exits when its files are back").then_some(()).ok_or(log)
+    };
+    until(TIMEOUT, has_failed).await.expect("the group fails");
+    delete(&obstacle);
+    assert_eq!(scene.cluster.ended(2).await.0, Some(74));
+    (0..2).for_each(|n| scene.cluster.kill(n));
+    scene.cluster.run(2);
+    scene.cluster.wait_for(2, "has its own state", |now| now.applied_index > RECORDS).await;
+    scene.assert_whole(2).await;
 }
