@@ -100,7 +100,20 @@ impl Changes {
         of: Incarnation,
         rows: impl IntoIterator<Item = Row>,
     ) -> Result<Self, ViewError> {
+        Self::knowing(session, of, rows, BTreeMap::new())
+    }
+
+    /// `known` has the stored rows of the keys that were looked up already.
+    fn knowing<V: View>(
+        session: &Session<'_, V>,
+        of: Incarnation,
+        rows: impl IntoIterator<Item = Row>,
+        mut known: BTreeMap<Bytes, Option<OldRow>>,
+    ) -> Result<Self, ViewError> {
         let with_old = |new: Row| {
+            if let Some(old) = known.remove(&new.key) {
+                return Ok((old, new));
+            }
             let old = store::row(session, of, &new.key)?;
             Ok((old.map(|old| OldRow::before(&old, &new)), new))
         };
@@ -214,9 +227,14 @@ pub(crate) fn check<V: View>(
             .map_or(Ok(Changes::default()), |_| Err(Refused::NoTable(name()))));
     };
     assert!(!table.incomplete, "only a read-only copy is incomplete");
+    let Body::Plain(batch) = part.body() else { unreachable!("a packed batch was refused above") };
+    let rows = last_records(&batch, (log.next_offset, part.header.count));
+    // A compare-and-set writes the key that it compares, and looks it up only once.
+    let mut compared = BTreeMap::new();
     for KeyCondition { key, offset: expected } in part.keys.iter().flatten() {
-        let row = store::row(session, log.incarnation, key)?.filter(|row| !row.deleted);
-        let (expected, actual) = (*expected, row.map(|row| row.offset));
+        let row = store::row(session, log.incarnation, key)?;
+        let expected = *expected;
+        let actual = row.as_ref().filter(|row| !row.deleted).map(|row| row.offset);
         let holds = match expected {
             Some(ANY_ROW) if session.has(FormatLevel::SAFEGUARDS) => actual.is_some(),
             _ => actual == expected,
@@ -226,10 +244,12 @@ pub(crate) fn check<V: View>(
             let key = Bytes::copy_from_slice(key);
             return Ok(Err(Refused::KeyMismatch { log: name(), key, expected, actual }));
         }
+        if let Some(new) = rows.as_ref().ok().and_then(|rows| rows.get(key)) {
+            compared.insert(key.clone(), row.map(|old| OldRow::before(&old, new)));
+        }
     }
-    let Body::Plain(batch) = part.body() else { unreachable!("a packed batch was refused above") };
-    let changes = match last_records(&batch, (log.next_offset, part.header.count)) {
-        Ok(rows) => Changes::of(session, log.incarnation, rows.into_values())?,
+    let changes = match rows {
+        Ok(rows) => Changes::knowing(session, log.incarnation, rows.into_values(), compared)?,
         Err(BadRecord { record, key_bytes }) => {
             return Ok(Err(Refused::BadKey { log: name(), record, key_bytes }));
         }
