@@ -118,12 +118,6 @@ impl Append {
         })
     }
 
-    /// Whether an encoded command is a simple append whose first batch is packed. Reads no batch.
-    pub(crate) fn is_packed(command: &[u8]) -> bool {
-        let [APPEND, _parts, name_bytes, rest @ ..] = command else { return false };
-        rest.get(usize::from(*name_bytes) + size_of::<u32>()..).is_some_and(PartHeader::is_packed)
-    }
-
     pub(crate) fn permission<'a>(
         parts: &'a [PartView<'_>],
         acks: &'a [(CursorId, Ack)],

@@ -127,12 +127,6 @@ impl PartHeader {
         }
     }
 
-    /// Whether `part` begins with the header of a packed batch.
-    pub(crate) fn is_packed(part: &[u8]) -> bool {
-        part.first() == Some(&FORMAT_COMPRESSED)
-            && Self::parse(part).is_ok_and(|(header, _)| header.packed.is_some())
-    }
-
     /// Interprets the bytes after the header.
     pub(crate) fn body(&self, bytes: Bytes) -> Body {
         match self.packed {

@@ -6,9 +6,9 @@ use super::version;
 use crate::{
     clock::{Stamp, Tenure, Trust},
     codec::{Input, Malformed},
-    command::{APPEND, Append, CommandView, RETAIN, inner},
+    command::{APPEND, CommandView, RETAIN, inner},
     split::commands::DIVIDE,
-    store::{MIN_LOGGED_BYTES, MIN_LOGGED_PACKED_BYTES},
+    store::{MIN_BULK_BYTES, MIN_POINTED_BYTES},
     types::{Term, TimestampMs},
 };
 
@@ -93,8 +93,8 @@ impl EntryView {
         usize::from(self.commands)
     }
 
-    /// How many commands enforce retention, if all others are appends. An append mostly needs rows that were
-    /// written recently; other commands may have to read old ones from the disk.
+    /// How many commands enforce retention, if all others are appends. The work of an append follows
+    /// its size, while other commands may have to pass many rows.
     #[must_use]
     pub fn retains_among_appends(&self) -> Option<usize> {
         self.contents().try_fold(0, |retains, content| match inner(content).first() {
@@ -110,23 +110,11 @@ impl EntryView {
         self.contents().any(|content| inner(content).first() == Some(&DIVIDE))
     }
 
-    /// Whether its batches are worth leaving in the Raft log: it has a large command, or as many
-    /// bytes in packed batches.
+    /// Whether its batches are worth leaving in the Raft log.
     #[must_use]
     pub fn is_bulk(&self) -> bool {
-        let mut packed_bytes = 0;
-        for content in self.contents().filter(|content| content.len() >= MIN_LOGGED_PACKED_BYTES) {
-            if content.len() >= MIN_LOGGED_BYTES {
-                return true;
-            }
-            if Append::is_packed(inner(content)) {
-                packed_bytes += content.len();
-            }
-            if packed_bytes >= MIN_LOGGED_BYTES {
-                return true;
-            }
-        }
-        false
+        let sizes = self.contents().map(<[u8]>::len);
+        sizes.filter(|bytes| *bytes >= MIN_POINTED_BYTES).sum::<usize>() >= MIN_BULK_BYTES
     }
 
     /// The commands, in order.

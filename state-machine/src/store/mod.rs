@@ -7,9 +7,7 @@ pub(crate) mod segment_files;
 
 pub use self::{
     error::{StoreError, is_disk_full, reports_full_disk},
-    pointer::{
-        LogSegment, Logged, MIN_LOGGED_BYTES, MIN_LOGGED_PACKED_BYTES, Pointer, SEGMENT_SUFFIX,
-    },
+    pointer::{LogSegment, Logged, MIN_BULK_BYTES, MIN_POINTED_BYTES, Pointer, SEGMENT_SUFFIX},
     segment_files::{SegmentFiles, segment_named},
 };
 #[cfg(not(feature = "rocksdb"))]

@@ -11,18 +11,15 @@ use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 
-use crate::{
-    codec::{Input, Malformed},
-    entry::PartHeader,
-};
+use crate::codec::{Input, Malformed};
 
-/// Smaller batches are copied into the store. The log pads each write to 4 KiB, so with a lower
-/// threshold a segment could be mostly padding.
-pub const MIN_LOGGED_BYTES: usize = 16 << 10;
+/// The batches of an entry with fewer bytes in batches are copied into the store. The log pads each write
+/// to 4 KiB, so with a lower threshold a segment could be mostly padding.
+pub const MIN_BULK_BYTES: usize = 16 << 10;
 
-/// The same for a packed batch in a [bulk entry](crate::entry::EntryView::is_bulk), which has little
-/// padding. Even a bulk load has small batches once it is compressed and spread over partitions.
-pub const MIN_LOGGED_PACKED_BYTES: usize = 1 << 10;
+/// Smaller batches are copied even from a [bulk entry](crate::entry::EntryView::is_bulk). A bulk load has
+/// small batches once it is spread over partitions, or compressed.
+pub const MIN_POINTED_BYTES: usize = 1 << 10;
 
 /// File names of segments in a store end with this.
 pub const SEGMENT_SUFFIX: &str = ".seg";
@@ -75,8 +72,7 @@ impl Pointer {
     /// Whether a header with its batch is large enough to stay in the Raft log.
     #[must_use]
     pub fn is_worthwhile(part: &[u8]) -> bool {
-        part.len() >= MIN_LOGGED_BYTES
-            || part.len() >= MIN_LOGGED_PACKED_BYTES && PartHeader::is_packed(part)
+        part.len() >= MIN_POINTED_BYTES
     }
 
     /// The position after the batch.

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_state_machine::{
     apply::ApplyItem,
     entry::EntryView,
-    store::{Logged, MIN_LOGGED_BYTES},
+    store::{Logged, MIN_BULK_BYTES},
 };
 
 use super::OpenState;
@@ -49,7 +49,7 @@ impl Locator {
         let mut found = Vec::new();
         for item in items {
             let Some(payload) = &item.payload else { continue };
-            let is_large = payload.len() >= MIN_LOGGED_BYTES
+            let is_large = payload.len() >= MIN_BULK_BYTES
                 && EntryView::parse(payload).is_ok_and(|entry| entry.is_bulk());
             if !is_large {
                 continue;

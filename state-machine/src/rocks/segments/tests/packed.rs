@@ -38,12 +38,13 @@ fn small_packed_batches_stay_in_their_segment_and_count_with_their_stored_size()
 }
 
 #[test]
-fn an_entry_is_bulk_with_one_large_batch_or_enough_packed_ones() {
+fn an_entry_is_bulk_with_one_large_batch_or_enough_small_ones() {
     let is_bulk = |command: Command, times: usize| {
         let mut entry = EntryBuilder::new();
         (0..times).for_each(|_| entry.push(&command));
         EntryView::parse(&entry.finish(TimestampMs(1))).unwrap().is_bulk()
     };
     assert!(is_bulk(append("a", 0, LARGE), 1) && is_bulk(packed(0), 8));
-    assert!(!is_bulk(append("a", 0, PACKED), 20) && !is_bulk(packed(0), 7));
+    assert!(is_bulk(append("a", 0, 15 << 10), 2) && !is_bulk(append("a", 0, 15 << 10), 1));
+    assert!(!is_bulk(append("a", 0, 500), 100) && !is_bulk(packed(0), 7));
 }
