@@ -32,11 +32,6 @@ const STALL: &[&str] = &["bystander-stalled", "no-progress"];
 
 pub const UNDER_FAULTS: &[UnderFaults] = &[
     UnderFaults {
-        what: "reads of the disk hold up other tenants",
-        faults: &[Kind::ColdReplay, Kind::ColdRows],
-        findings: STALL,
-    },
-    UnderFaults {
         what: "one tenant can take a gateway's whole budget",
         faults: &[Kind::RateQuota, Kind::LargeRequests],
         findings: STALL,

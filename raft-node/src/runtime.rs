@@ -14,7 +14,7 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use quorate_state_machine::types::GroupId;
+use quorate_state_machine::{store::DiskWaits, types::GroupId};
 pub use tokio::time::{Instant, error::Elapsed};
 
 /// Handle to a spawned task.
@@ -221,11 +221,14 @@ fn spawn_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> Task<AnyResult
 
 /// Runs blocking work that borrows from the calling task. The other tasks of this thread move to another one meanwhile.
 pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
-    match tokio::runtime::Handle::current().runtime_flavor() {
-        tokio::runtime::RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
+    match tokio::runtime::Handle::try_current().map(|threads| threads.runtime_flavor()) {
+        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         _ => work(),
     }
 }
+
+/// For every store of a node: a read that misses the caches delays only its own task.
+pub const DISK_WAITS: DiskWaits = DiskWaits::new(|read| in_place(read));
 
 /// Waits for `future` in code that can't await, as [`in_place`] does. `None` on a runtime with a
 /// single thread, where nothing else could run meanwhile.

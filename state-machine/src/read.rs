@@ -11,6 +11,7 @@ mod history;
 mod lag;
 mod links;
 mod lost;
+mod old_rows;
 mod record_times;
 mod rescue;
 mod rows;
@@ -21,13 +22,14 @@ mod ties;
 use std::ops::ControlFlow;
 
 pub use self::{
-    batches::{BatchChecksum, FoundBatches, StoredBatch},
+    batches::{BatchChecksum, StoredBatch},
     check::{CheckPosition, Checked, Damage, LogRange},
     export::Exported,
     fingerprint::Fingerprint,
     gap::Gap,
     lag::{CursorLag, LaggingCursors},
     lost::{Holding, Loss},
+    old_rows::OldRowKey,
     rows::{RowCheck, RowPage},
     stored_rows::{StoredRow, Sums},
 };

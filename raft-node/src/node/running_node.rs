@@ -463,7 +463,8 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
     let first = config.data_dir.join(identity::group_dir(0));
     let state_on = first.ancestors().find_map(device);
     options.set_share(budget::fraction(groups));
-    options.open_files(budget::STATE_FILES as i32).direct(log.is_direct() && log_on == state_on)
+    let is_direct = log.is_direct() && log_on == state_on;
+    options.open_files(budget::STATE_FILES as i32).direct(is_direct).waiting(runtime::DISK_WAITS)
 }
 
 #[cfg(test)]

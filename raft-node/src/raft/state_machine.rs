@@ -11,7 +11,8 @@ mod logged;
 mod lost_files;
 mod payloads;
 mod placement;
-mod reads;
+mod prefetch;
+mod quick;
 mod snapshots;
 mod split;
 

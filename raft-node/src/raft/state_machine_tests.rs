@@ -12,7 +12,7 @@ use quorate_state_machine::{
 };
 use tempfile::TempDir;
 
-use super::{reads::Reads, *};
+use super::{quick::is_quick, *};
 use crate::raft::{
     snapshot_data::SnapshotDir,
     types::{
@@ -164,9 +164,9 @@ fn tails_are_notified_of_an_installed_snapshot() {
     assert!(state.breaks() > before.1, "earlier proofs of freshness are not valid");
 }
 
-/// Consensus must not wait for the disk. A trim reads old rows, an append only recent ones.
+/// Consensus must not be held up. A trim may have to pass many rows.
 #[test]
-fn entries_that_may_read_from_the_disk_are_applied_on_another_thread() {
+fn entries_that_may_take_long_are_applied_on_another_thread() {
     let log = || LogName::new("l").unwrap();
     let batch = Batch::validate(encode([RecordRef::default()]), None).unwrap();
     let append = Command::Append(vec![AppendPart {
@@ -186,13 +186,13 @@ fn entries_that_may_read_from_the_disk_are_applied_on_another_thread() {
         ApplyItem { payload: Some(entry.finish(TimestampMs(1))), ..ApplyItem::default() }
     };
     let (appends, trims) = (item(&[&append, &append]), item(&[&append, &trim]));
-    assert_eq!(Reads::of(&[ApplyItem::default(), appends.clone()]), Reads::Recent);
-    assert_eq!(Reads::of(&[appends.clone(), trims]), Reads::Any);
+    assert!(is_quick(&[ApplyItem::default(), appends.clone()]));
+    assert!(!is_quick(&[appends.clone(), trims]));
     let retain = Command::Retain(Retain { name: log(), incarnation: Incarnation(1) });
-    assert_eq!(Reads::of(&[appends, item(&[&retain, &append])]), Reads::Few);
-    assert_eq!(Reads::of(&[item(&[&retain; 20]), item(&[&retain; 20])]), Reads::Any);
+    assert!(is_quick(&[appends, item(&[&retain, &append])]));
+    assert!(!is_quick(&[item(&[&retain; 20]), item(&[&retain; 20])]));
     let damaged = ApplyItem { payload: Some("?".into()), ..ApplyItem::default() };
-    assert_eq!(Reads::of(&[damaged]), Reads::Any);
+    assert!(!is_quick(&[damaged]));
 }
 
 /// Applies an entry as consensus does.

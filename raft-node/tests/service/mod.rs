@@ -8,6 +8,7 @@ mod appends;
 mod attributes;
 mod callers;
 pub mod cluster;
+mod cold_reads;
 mod commits;
 mod connections;
 mod copies;

@@ -64,6 +64,12 @@ impl StoreOptions {
 
     /// Has no effect.
     #[must_use]
+    pub fn waiting(self, _waits: crate::store::DiskWaits) -> Self {
+        self
+    }
+
+    /// Has no effect.
+    #[must_use]
     pub fn open_files(self, _open_files: i32) -> Self {
         self
     }

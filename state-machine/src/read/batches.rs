@@ -126,7 +126,7 @@ pub struct BatchChecksum {
 }
 
 /// Batches that were looked up. Those in segments are not read yet, and none is verified.
-pub struct FoundBatches<'a> {
+struct FoundBatches<'a> {
     incarnation: Incarnation,
     /// Those in segments have no bytes yet.
     batches: Vec<StoredBatch>,
@@ -135,17 +135,8 @@ pub struct FoundBatches<'a> {
 }
 
 impl FoundBatches<'_> {
-    /// Whether [`Self::read`] has to wait for the disk.
-    #[must_use]
-    pub fn on_disk(&self) -> bool {
-        !self.pointers.is_empty()
-    }
-
     /// Reads and verifies them.
-    ///
-    /// # Errors
-    /// [`ViewError`]; also if a batch is damaged.
-    pub fn read(self) -> Result<Vec<StoredBatch>, ViewError> {
+    fn read(self) -> Result<Vec<StoredBatch>, ViewError> {
         let incarnation = self.incarnation;
         let batches = self.unverified()?;
         for batch in &batches {
@@ -163,7 +154,7 @@ impl FoundBatches<'_> {
     }
 
     fn unverified(mut self) -> Result<Vec<StoredBatch>, ViewError> {
-        if self.on_disk() {
+        if !self.pointers.is_empty() {
             let files = self.files.ok_or_else(|| {
                 ViewError::corrupt("a batch's row", "it points into a segment, and there are none")
             })?;
@@ -197,10 +188,7 @@ impl<V: View> Reader<V> {
     }
 
     /// The first half of [`Self::batches`].
-    ///
-    /// # Errors
-    /// [`ViewError`]; also if a batch is missing between two others.
-    pub fn find_batches(
+    fn find_batches(
         &self,
         incarnation: Incarnation,
         from: Offset,

@@ -140,7 +140,7 @@ impl Store {
     }
 
     fn with(dir: &Path, db: DB, options: &StoreOptions) -> Result<Self, StoreError> {
-        let files = SegmentFiles { dir: dir.to_owned() };
+        let files = SegmentFiles { dir: dir.to_owned(), waits: options.waits };
         let applied = Reader::new(Live(&db)).map_err(error::view(dir))?.applied();
         Ok(Self {
             dir: dir.to_owned(),
@@ -356,7 +356,7 @@ impl Store {
 
     /// The Raft membership as of the last entry applied; opaque here.
     pub fn raft_meta(&self) -> Result<Option<Bytes>, StoreError> {
-        Live(&self.db).get(&keys::membership()).map_err(error::view(&self.dir))
+        self.frozen().get(&keys::membership()).map_err(error::view(&self.dir))
     }
 
     /// A view of the current state. Later writes don't change it.

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options, WriteOptions};
 
 use super::segments::Usage;
-use crate::store::Compression;
+use crate::store::{Compression, DiskWaits};
 
 /// Batches of at least this many bytes go to blob files, so that compactions move only their keys.
 /// From about 1 KiB on this makes apply faster, and its slowest calls several times shorter.
@@ -102,6 +102,7 @@ pub struct StoreOptions {
     pub(super) compacts: bool,
     open_files: i32,
     pub(super) usage: Usage,
+    pub(super) waits: DiskWaits,
     /// The fraction of `memtable_bytes` and `open_files` that each store gets.
     share: Arc<Mutex<f64>>,
 }
@@ -123,6 +124,7 @@ impl StoreOptions {
             compacts: true,
             open_files: OPEN_FILES,
             usage,
+            waits: DiskWaits::default(),
         }
     }
 
@@ -131,6 +133,13 @@ impl StoreOptions {
     #[must_use]
     pub fn direct(mut self, direct: bool) -> Self {
         self.direct = direct;
+        self
+    }
+
+    /// How views wait for the disk. By default, they block their thread.
+    #[must_use]
+    pub fn waiting(mut self, waits: DiskWaits) -> Self {
+        self.waits = waits;
         self
     }
 
@@ -189,6 +198,8 @@ impl StoreOptions {
         options.set_bytes_per_sync(WRITE_BACK_BYTES);
         options.set_writable_file_max_buffer_size(WRITE_BYTES);
         options.set_use_direct_io_for_flush_and_compaction(self.direct);
+        // RocksDB reads each blob by itself, so only the kernel can read ahead of a consumer.
+        options.set_advise_random_on_open(false);
         options.set_enable_blob_files(true);
         options.set_blob_file_size(BLOB_FILE_BYTES);
         options.set_min_blob_size(MIN_BLOB_BYTES);

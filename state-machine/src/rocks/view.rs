@@ -20,11 +20,11 @@ use super::{
 use crate::{
     keys::{BATCH, Key},
     planted,
-    store::SegmentFiles,
+    store::{DiskWaits, SegmentFiles},
     view::{FileKind, View, ViewError, Visit, VisitKey},
 };
 
-/// The state as of the last write to RocksDB, without the deferred rows.
+/// The state as of the last write to RocksDB, without the deferred rows. It blocks its thread.
 pub(super) struct Live<'a>(pub &'a DB);
 
 /// Scans batches, and shows a damaged blob as zeros. This is for callers that need only the keys and
@@ -166,7 +166,8 @@ impl Frozen {
         met_damage: MetDamage,
         guard: Option<Guard>,
     ) -> Self {
-        let stored = Stored { held: Held::new(db, |db| db.snapshot()), met_damage, verifies: true };
+        let held = Held::new(db, |db| db.snapshot());
+        let stored = Stored { held, waits: files.waits, met_damage, verifies: true };
         Self { rows: deferred.over(stored), files, _guard: guard }
     }
 
@@ -203,48 +204,70 @@ impl View for Frozen {
     }
 }
 
-/// RocksDB's part of a frozen state.
+/// RocksDB's part of a frozen state. Each read tries memory first, and goes on in [`Self::on_disk`].
 struct Stored {
     held: Held,
+    waits: DiskWaits,
     met_damage: MetDamage,
     /// Whether scans check the checksums of RocksDB's blocks.
     verifies: bool,
 }
 
 impl Stored {
-    fn note(&self, key: &[u8], error: &ViewError) {
-        if error.is_damage() {
-            *self.met_damage.lock() = Some((Key::from_slice(key), error.clone()));
-        }
-    }
-
     fn snapshot(&self) -> &Snapshot<'_> {
         self.held.borrow_dependent()
+    }
+
+    /// Runs a read that began at `key`, after any failure in memory. It meets a real failure again.
+    fn on_disk<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce() -> Result<T, ViewError>,
+    ) -> Result<T, ViewError> {
+        self.waits.run(read).inspect_err(|error| {
+            if error.is_damage() {
+                *self.met_damage.lock() = Some((Key::from_slice(key), error.clone()));
+            }
+        })
+    }
+
+    /// Visits rows for as long as they are in memory. Returns the key from which the scan has to go on.
+    fn scan_memory(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Option<Key> {
+        if from >= to {
+            return None;
+        }
+        let mut next = Key::from_slice(from);
+        let rows = self.snapshot().raw_iterator_opt(cached(range(from, to)));
+        let scanned = scan(rows, &mut |key, value| {
+            next.clear();
+            next.extend_from_slice(key);
+            next.push(0);
+            visit(key, value)
+        });
+        (scanned.is_err() && next.as_slice() < to).then_some(next)
     }
 }
 
 impl View for Stored {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
-        let value = self.snapshot().get_pinned(key).map_err(storage);
-        let value = value.inspect_err(|error| self.note(key, error))?;
+        let get = |options| self.snapshot().get_pinned_opt(key, options).map_err(storage);
+        let value = get(cached(ReadOptions::default()))
+            .or_else(|_| self.on_disk(key, || get(ReadOptions::default())))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        if from >= to {
-            return Ok(());
-        }
-        let options = if self.verifies { range(from, to) } else { unverified(from, to) };
-        scan(self.snapshot().raw_iterator_opt(options), visit)
-            .inspect_err(|error| self.note(from, error))
+        let Some(next) = self.scan_memory(from, to, visit) else { return Ok(()) };
+        let options = if self.verifies { range(&next, to) } else { unverified(&next, to) };
+        self.on_disk(from, || scan(self.snapshot().raw_iterator_opt(options), visit))
     }
 
     fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
         if from >= to {
             return Ok(None);
         }
-        last_key(self.snapshot().raw_iterator_opt(range(from, to)))
-            .inspect_err(|error| self.note(from, error))
+        let find = |options| last_key(self.snapshot().raw_iterator_opt(options));
+        find(cached(range(from, to))).or_else(|_| self.on_disk(from, || find(range(from, to))))
     }
 }
 
@@ -257,12 +280,12 @@ impl View for KeysOf<'_> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        if from >= to || from.first() != Some(&BATCH) {
+        if from.first() != Some(&BATCH) {
             return self.0.scan(from, to, visit);
         }
-        let snapshot = self.0.snapshot();
-        scan_keys(|options| snapshot.raw_iterator_opt(options), from, to, visit)
-            .inspect_err(|error| self.0.note(from, error))
+        let Some(next) = self.0.scan_memory(from, to, visit) else { return Ok(()) };
+        let open = |options| self.0.snapshot().raw_iterator_opt(options);
+        self.0.on_disk(from, || scan_keys(open, &next, to, visit))
     }
 
     fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {

@@ -1,11 +1,13 @@
 //! The store of a group's state that a node uses: RocksDB, or (without the feature `rocksdb`) one
 //! file with an image of the whole state. Both have the same functions.
 
+mod disk_waits;
 pub(crate) mod error;
 mod pointer;
 pub(crate) mod segment_files;
 
 pub use self::{
+    disk_waits::DiskWaits,
     error::{StoreError, is_disk_full, reports_full_disk},
     pointer::{LogSegment, Logged, MIN_BULK_BYTES, MIN_POINTED_BYTES, Pointer, SEGMENT_SUFFIX},
     segment_files::{SegmentFiles, segment_named},

@@ -3,12 +3,14 @@
 use std::{
     fs::File,
     io::{self, Read, Seek, SeekFrom},
+    num::NonZeroU64,
     path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
+use rustix::fs::{Advice, fadvise};
 
-use super::{Pointer, SEGMENT_SUFFIX, error::is_bad_sector};
+use super::{DiskWaits, Pointer, SEGMENT_SUFFIX, error::is_bad_sector};
 use crate::view::{FileKind, ViewError};
 
 /// Batches that are at most this far apart are read together, unless the gap is larger than the batch.
@@ -18,6 +20,7 @@ const GAP: u64 = 16 << 10;
 #[derive(Clone, Debug)]
 pub struct SegmentFiles {
     pub(crate) dir: PathBuf,
+    pub(crate) waits: DiskWaits,
 }
 
 /// The file of a segment in `dir`.
@@ -34,6 +37,10 @@ pub fn segment_named(file: &str) -> Option<u64> {
 impl SegmentFiles {
     /// The bytes at each pointer, with one read for neighbours. The caller verifies their checksums.
     pub(crate) fn read(&self, pointers: &[Pointer]) -> Result<Vec<Bytes>, ViewError> {
+        self.waits.run(|| self.read_files(pointers))
+    }
+
+    fn read_files(&self, pointers: &[Pointer]) -> Result<Vec<Bytes>, ViewError> {
         let mut batches = Vec::with_capacity(pointers.len());
         for together in pointers.chunk_by(|a, b| a.segment == b.segment) {
             let path = path_in(&self.dir, together[0].segment);
@@ -61,6 +68,13 @@ fn read_segment(path: &Path, pointers: &[Pointer], batches: &mut Vec<Bytes>) -> 
         (a.end()..=a.end() + gap).contains(&b.at.into())
     };
     let file = File::open(path)?;
+    // The batches of one log lie between those of others. The disk can fetch all runs at once.
+    for run in pointers.chunk_by(adjacent).skip(1) {
+        let from = u64::from(run[0].at);
+        let length = NonZeroU64::new(run[run.len() - 1].end() - from);
+        // Only the time of the reads below depends on it, and they report their own failures.
+        let _advised = length.map(|length| fadvise(&file, from, Some(length), Advice::WillNeed));
+    }
     for run in pointers.chunk_by(adjacent) {
         let first = run[0];
         let bytes = read_range(&file, first.at.into(), run[run.len() - 1].end())?;

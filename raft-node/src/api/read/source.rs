@@ -104,9 +104,7 @@ impl<'a> Source<'a> {
         to: Offset,
         max_bytes: usize,
     ) -> Result<Vec<StoredBatch>, ViewError> {
-        let read = state.find_batches(self.incarnation, from, to, max_bytes).and_then(|found| {
-            if found.on_disk() { runtime::in_place(|| found.read()) } else { found.read() }
-        });
+        let read = state.batches(self.incarnation, from, to, max_bytes);
         let range = LogRange { log: self.incarnation, offsets: from..to };
         read.or_else(|error| self.repair.read_around(self.group, state, &range, max_bytes, error))
     }

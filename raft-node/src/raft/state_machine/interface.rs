@@ -26,7 +26,8 @@ use super::{
     GroupState, access_of,
     logged::Locator,
     payloads::{self, Payloads, ReadPiece},
-    reads::Reads,
+    prefetch,
+    quick::is_quick,
     to_log_id,
 };
 use crate::{
@@ -141,14 +142,12 @@ impl StateMachine {
             }
             _ => Vec::new(),
         };
-        let reads = if store.may_stall() { Reads::Any } else { Reads::of(&items) };
         let recent = self.state.recent.clone();
         // Heartbeats use this thread too, so it must not wait for a flush or a read.
         let then = |writes: &_, outcomes: &_| recent.applied(&items, writes, outcomes);
-        let here = match reads {
-            Reads::Recent => Some(store.apply_and(&items, &logged, then)),
-            Reads::Few => store.apply_from_memory(&items, &logged, then),
-            Reads::Any => None,
+        let here = match is_quick(&items) && !store.may_stall() {
+            true => store.apply_from_memory(&items, &logged, then),
+            false => None,
         };
         let work = Arc::new((items, logged));
         let elsewhere = || {
@@ -160,7 +159,7 @@ impl StateMachine {
         };
         let mut result = match here {
             Some(result) => result,
-            None => elsewhere().await,
+            None => prefetch::during(elsewhere(), &store, &work.0).await,
         };
         while let Err(error) = &result
             && error.is_disk_full()
