@@ -31,12 +31,22 @@ impl Client {
         error: &Error,
         timeout: Duration,
     ) {
-        let why = match why(error, requested) {
+        let why = match self.fault(error, requested) {
             Some(why) if error.kind() != ErrorKind::Deadline || timeout >= FAIR_WAIT => why,
             _ => return,
         };
         tracing::debug!(%endpoint, ?why, %error, "a replica is ejected for a while");
         self.shared.routing_of(endpoint).failed(endpoint, why, requested);
+    }
+
+    /// Why the replica should be ejected after `error`, if it should.
+    fn fault(&self, error: &Error, requested: &Consistency) -> Option<Fault> {
+        // The nearest replica may be the only one without a leader, and every read would wait for it.
+        let has_no_leader = error.kind() == ErrorKind::Unavailable && error.is_from_node();
+        if has_no_leader && self.route() == Some(Route::Nearest) {
+            return Some(Fault::Stale(replicas::bound(requested).unwrap_or_default()));
+        }
+        why(error, requested)
     }
 
     /// Where a write to `log` goes.
@@ -67,7 +77,7 @@ impl Client {
         let route = self.route_of(routing, log, requested);
         let (endpoint, due) = routing.reader(log, route, requested, failed);
         for probe in due {
-            runtime::spawn(send(self.shared.clone(), log.to_owned(), probe));
+            runtime::spawn(send(self.shared.clone(), log.to_owned(), route, probe));
         }
         match route {
             Route::Leader => routing.writer(log),
@@ -85,6 +95,27 @@ impl Client {
         let routing = self.shared.routing_of(drained);
         let other = self.reader(routing, log, requested, Some(drained));
         (other != *drained && routing.is_in_use(&other)).then_some(other)
+    }
+
+    /// Where a tail with [`Route::Nearest`] should continue instead of at `current`, if anywhere: in
+    /// the client's zone, or at a replica instead of a relay.
+    pub(crate) fn nearer_than(
+        &self,
+        current: &Endpoint,
+        is_relay: bool,
+        log: &str,
+        requested: &Consistency,
+    ) -> Option<Endpoint> {
+        if self.route() != Some(Route::Nearest) {
+            return None;
+        }
+        let routing = self.shared.routing_of(current);
+        if !is_relay && !routing.is_outside_zone(current) {
+            return None;
+        }
+        let best = self.reader(routing, log, requested, None);
+        let is_nearer = best != *current && (is_relay || !routing.is_outside_zone(&best));
+        (is_nearer && routing.is_in_use(&best)).then_some(best)
     }
 
     pub(crate) fn route_of(&self, routing: &Routing, log: &str, requested: &Consistency) -> Route {
@@ -111,7 +142,7 @@ impl Client {
         match retry::target(error) {
             Target::Next
                 if self.route_of(routing, log, requested) != Route::Leader
-                    && why(error, requested).is_some() =>
+                    && self.fault(error, requested).is_some() =>
             {
                 routing.forget(log, failed);
                 self.reader(routing, log, requested, Some(failed))
@@ -171,7 +202,7 @@ impl Client {
     }
 }
 
-/// Why the replica should be ejected after `error`, if it should.
+/// The faults for which a replica is ejected with every route.
 fn why(error: &Error, requested: &Consistency) -> Option<Fault> {
     match error.kind() {
         ErrorKind::TooStale => Some(Fault::Stale(replicas::bound(requested).unwrap_or_default())),
@@ -186,7 +217,7 @@ fn why(error: &Error, requested: &Consistency) -> Option<Fault> {
 }
 
 /// Sends a probe and records the result.
-async fn send(shared: Arc<Shared>, log: String, probe: Probe) {
+async fn send(shared: Arc<Shared>, log: String, route: Route, probe: Probe) {
     let Probe { endpoint, required } = probe;
     // The replica may have been ejected in a read of another log.
     let required = required.without_bookmark();
@@ -206,9 +237,15 @@ async fn send(shared: Arc<Shared>, log: String, probe: Probe) {
         ),
         None => (false, None),
     };
+    // A refusal without a header proves no freshness, and the nearest replica would get every read again.
+    let needs_proof = route == Route::Nearest && replicas::bound(&required).is_some();
+    let answered = answered && (header.is_some() || !needs_proof);
     let routing = shared.routing_of(&endpoint);
     if answered {
-        routing.located(&endpoint, header.as_ref().map(|header| &*header.zone));
+        // A refusal may have no header, for example after a call that names no log.
+        if let Some(header) = &header {
+            routing.located(&endpoint, Some(&header.zone));
+        }
         routing.set_drained(&endpoint, header.is_some_and(|header| header.drained));
     }
     tracing::debug!(%endpoint, answered, "a replica was probed");

@@ -201,8 +201,8 @@ impl Feed {
                         if self.client.has_left(&call, &self.endpoint) {
                             self.stream = None;
                             self.load = None;
-                        } else if header.drained {
-                            self.move_away();
+                        } else {
+                            self.move_to_better_node(header);
                         }
                     }
                     return Ok(Some(message));
@@ -222,10 +222,16 @@ impl Feed {
         }
     }
 
-    /// Leaves a drained node if there is another one. Only tails have later headers, so a read is
-    /// finished where it began.
-    fn move_away(&mut self) {
-        if let Some(other) = self.client.instead_of(&self.endpoint, &self.log, &self.requested) {
+    /// Leaves a drained node if there is another one, and a distant node if there is a nearer one.
+    /// Only tails have later headers, so a read is finished where it began.
+    fn move_to_better_node(&mut self, header: &wire::ReadHeader) {
+        let Self { client, endpoint, log, requested, .. } = &*self;
+        let is_relay = !header.replicas.is_empty();
+        let better = match header.drained {
+            true => client.instead_of(endpoint, log, requested),
+            false => client.nearer_than(endpoint, is_relay, log, requested),
+        };
+        if let Some(other) = better {
             (self.stream, self.load, self.endpoint) = (None, None, other);
         }
     }

@@ -6,7 +6,7 @@
 //! ejected only for reads that need as much freshness. A replica that is much slower than the
 //! others gets no reads either while there are others. Probes are sent only while there are reads.
 //! If all replicas are ejected, the read goes to the one whose probe is due first, because an error
-//! from a node is more useful than one from the client.
+//! from a node is more useful than one from the client. Stale replicas come before those that are down.
 //!
 //! A *drained* replica gets reads only if no other one works, until a probe finds that the drain has ended.
 
@@ -30,7 +30,8 @@ pub enum Route {
     Spread,
     /// To a replica in the client's own zone ([`ClientBuilder::zone`](crate::ClientBuilder::zone)) that
     /// works and is not much slower than the others, or else to the one with the shortest round trip. For replicas in
-    /// several locations.
+    /// several locations. The client learns the replicas' zones during its first read, and a tail moves
+    /// to the client's zone as soon as a replica works there.
     Nearest,
     /// To the replica with the fewest unanswered reads of this client. For reads of very different
     /// sizes.
@@ -251,7 +252,11 @@ impl Replicas {
         if !well.is_empty() {
             return well;
         }
-        let due = |at: &usize| self.all[*at].ejection.as_ref().map(|ejection| ejection.until);
+        // A replica that is stale for one log may still serve those of other groups.
+        let due = |at: &usize| {
+            let ejection = self.all[*at].ejection.as_ref();
+            ejection.map(|ejection| (ejection.why == Fault::Down, ejection.until))
+        };
         let first = (0..self.all.len()).filter(others).min_by_key(due);
         vec![first.unwrap_or(0)]
     }
@@ -369,6 +374,12 @@ impl Replicas {
     pub(crate) fn is_in_use(&self, endpoint: &Endpoint) -> bool {
         let replica = self.all.iter().find(|replica| replica.endpoint == *endpoint);
         replica.is_some_and(|replica| replica.drained.is_none() && replica.ejection.is_none())
+    }
+
+    /// Whether the client has a zone, and this replica is not known to be in it.
+    pub(crate) fn is_outside_zone(&self, endpoint: &Endpoint) -> bool {
+        let replica = self.all.iter().find(|replica| replica.endpoint == *endpoint);
+        self.zone.is_some() && replica.is_none_or(|replica| replica.is_here != Some(true))
     }
 
     /// Records the zone in the answer to a probe; `None`: the answer names none.

@@ -11,7 +11,7 @@ use crate::{
     consistency::{Consistency, Level},
     errors::{Leader, Result},
     replicas::{self, Fault, Probe, Replicas, Route},
-    runtime,
+    runtime::{self, Instant},
     transport::Endpoint,
 };
 
@@ -22,6 +22,17 @@ const MAX_LEARNED: usize = 256;
 /// Maximum number of logs whose leader, group and level are remembered. When there are more, the client forgets all and
 /// learns them again, which costs one redirect for each log.
 const MAX_LEADERS: usize = 65_536;
+
+/// While the reads of a log leave the client's zone, its holders are learned again after this long.
+/// The zone may have gained a replica, which no other replica reports.
+const REMOTE_HOLDERS_KEPT_FOR: Duration = Duration::from_secs(30);
+
+/// The nodes that have a log.
+#[derive(Debug)]
+struct Holders {
+    endpoints: Vec<Endpoint>,
+    learned: Instant,
+}
 
 #[derive(Debug)]
 struct Known {
@@ -42,7 +53,7 @@ struct State {
     /// The logs' groups, as seen in answers. Only the choice of a trunk depends on them.
     groups: HashMap<String, u32>,
     /// The nodes that have a log, if a read of it was relayed. One that has lost it relays again, and names the new ones.
-    holders: HashMap<String, Vec<Endpoint>>,
+    holders: HashMap<String, Holders>,
     /// The leader of the log that was written last: the best guess for a log without a known
     /// leader.
     latest: Option<Endpoint>,
@@ -170,7 +181,9 @@ impl Routing {
         if state.holders.len() >= MAX_LEADERS {
             state.holders.clear();
         }
-        state.holders.insert(log.to_owned(), holders);
+        state
+            .holders
+            .insert(log.to_owned(), Holders { endpoints: holders, learned: runtime::now() });
     }
 
     /// Where a read goes, and which probes to send.
@@ -182,9 +195,17 @@ impl Routing {
         failed: Option<&Endpoint>,
     ) -> (Endpoint, Vec<Probe>) {
         let state = &mut *self.state();
-        let holders = state.holders.get(log).map_or(&[][..], Vec::as_slice);
+        let now = runtime::now();
+        let known = state.holders.get(log);
+        let holders = known.map_or(&[][..], |known| known.endpoints.as_slice());
         let chosen = state.replicas.choose(route, replicas::bound(requested), failed, holders);
-        (chosen, state.replicas.due(route, runtime::now()))
+        if route == Route::Nearest
+            && known.is_some_and(|known| known.learned + REMOTE_HOLDERS_KEPT_FOR <= now)
+            && state.replicas.is_outside_zone(&chosen)
+        {
+            state.holders.remove(log);
+        }
+        (chosen, state.replicas.due(route, now))
     }
 
     /// Counts a read that is sent to `endpoint`, if that is known. Returns whether it was counted.
@@ -219,6 +240,11 @@ impl Routing {
     /// Whether `endpoint` is neither drained nor ejected.
     pub(crate) fn is_in_use(&self, endpoint: &Endpoint) -> bool {
         self.state().replicas.is_in_use(endpoint)
+    }
+
+    /// Whether the client has a zone, and `endpoint` is not known to be in it.
+    pub(crate) fn is_outside_zone(&self, endpoint: &Endpoint) -> bool {
+        self.state().replicas.is_outside_zone(endpoint)
     }
 
     /// Records the zone in the answer to a probe.
@@ -320,6 +346,17 @@ mod tests {
 
     fn hint(n: u16, term: u64) -> Leader {
         Leader { node_id: n.into(), address: format!("http://127.0.0.1:{n}"), term }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_asks_its_own_zone_again_after_a_relay_has_sent_it_elsewhere() {
+        let routing = Routing::new(vec![at(1), at(2)]).in_zone(Some("here".to_owned()));
+        routing.located(&at(1), Some("here"));
+        routing.learn_holders("a", &["127.0.0.1:2".to_owned()]);
+        let read = || routing.reader("a", Route::Nearest, &Consistency::linearizable(), None).0;
+        assert_eq!([read(), read()], [at(2), at(2)]);
+        tokio::time::advance(REMOTE_HOLDERS_KEPT_FOR).await;
+        assert_eq!([read(), read()], [at(2), at(1)]);
     }
 
     #[test]

@@ -102,6 +102,19 @@ async fn the_nearest_is_in_the_clients_own_zone_while_a_replica_works_there() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_that_names_no_log_does_not_hide_the_zones() {
+    let replicas = Replicas::new();
+    replicas.set(1, |replica| (replica.delay, replica.zone) = (ms(30), "eu-1"));
+    let client = replicas.builder().route(Route::Nearest).zone("eu-1").build().unwrap();
+    // Only its probes matter, which the replicas refuse without a header.
+    client.who_am_i().await.unwrap_err();
+    sleep(ms(100)).await;
+    look(&client).await;
+    sleep(ms(100)).await;
+    assert_eq!(served_by(&client, 10).await, [0, 10, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_least_loaded_has_the_fewest_unanswered() {
     let replicas = Replicas::new();
     (0..3).for_each(|n| replicas.set(n, |replica| replica.delay = ms(10)));

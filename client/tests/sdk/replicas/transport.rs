@@ -27,6 +27,9 @@ impl Transport for Replicas {
         request: wire::DescribeLogRequest,
         timeout: Duration,
     ) -> Result<wire::DescribeLogResponse, Error> {
+        if request.name.is_empty() {
+            return Err(Error::from_detail(detail(ErrorKind::Invalid)));
+        }
         let consistency = request.consistency.unwrap_or_default();
         let header =
             within(timeout, self.header(number(to), &request.name, consistency, timeout)).await?;
