@@ -10,6 +10,9 @@ use crate::{
     output::{Color, Format, units},
 };
 
+/// The nodes' setting `zone` has the same limit.
+const MAX_ZONE_BYTES: usize = 32;
+
 /// Options of every command.
 #[derive(Clone, Debug, Args)]
 pub struct Global {
@@ -43,6 +46,11 @@ pub struct Global {
     /// Linked sites.
     #[command(flatten)]
     pub other_sites: OtherSites,
+    /// The zone in which this program runs, as in the nodes' setting `zone`. Reads then prefer a
+    /// replica in that zone, and a Kafka gateway reports it as its rack
+    #[arg(long, global = true, env = "QUORATE_ZONE", value_parser = parse_zone)]
+    #[arg(value_name = "NAME", help_heading = "Global options", hide_short_help = true)]
+    pub zone: Option<String>,
     /// Output format: table (for people) or json (for programs)
     #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
     #[arg(hide_possible_values = true, value_name = "FORM")]
@@ -85,6 +93,15 @@ impl Global {
     pub fn append_timeout(&self) -> Duration {
         self.given_timeout.unwrap_or(Duration::from_secs(120))
     }
+}
+
+/// clap parser. It accepts the names that a node's zone can have.
+fn parse_zone(text: &str) -> Result<String, String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if (1..=MAX_ZONE_BYTES).contains(&text.len()) && text.bytes().all(is_plain) {
+        return Ok(text.to_owned());
+    }
+    Err(format!("expected up to {MAX_ZONE_BYTES} letters, digits, '-', '_' and '.', such as eu-1"))
 }
 
 #[cfg(test)]

@@ -77,6 +77,7 @@ pub async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
         key: None,
         token_file: None,
         profile: Some(from.to_owned()),
+        zone: here.zone.clone(),
         output: here.output,
         given_timeout: here.given_timeout,
         color: here.color,

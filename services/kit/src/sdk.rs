@@ -7,7 +7,7 @@ use std::time::Duration;
 
 pub use waiting::Explainer;
 
-use quorate_client::{AccessToken, Client, ClientBuilder, Endpoint, Error, Waiting};
+use quorate_client::{AccessToken, Client, ClientBuilder, Endpoint, Error, Route, Waiting};
 
 use crate::{
     exit::Failure,
@@ -65,6 +65,9 @@ pub fn builder(global: &Global) -> ClientBuilder {
     }
     if let Some(file) = &global.token_file {
         builder = builder.token_file(file);
+    }
+    if let Some(zone) = &global.zone {
+        builder = builder.zone(zone).route(Route::Nearest);
     }
     for site in global.further_sites() {
         builder = builder.other_site(self::builder(&site));
