@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_local::{Builder, Machine, Membership, Process, program, ready, scratch};
+use quorate_local::{Builder, Machine, Membership, Process, config::Node, program, ready, scratch};
 
 /// The limit for everything that should happen. It is long, because tests share busy machines.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -63,8 +63,14 @@ impl Cluster {
 
     /// Starts this many nodes. Their settings begin with these, in which `{id}` is the node's.
     pub fn configured(nodes: usize, settings: &str) -> Self {
+        Self::addressed(nodes, settings, |_| {})
+    }
+
+    /// The same, with the addresses that `change` gives each node.
+    pub fn addressed(nodes: usize, settings: &str, change: impl Fn(&mut Node)) -> Self {
         let mut cluster = Self::prepare(nodes);
         cluster.builder.settings.insert_str(0, settings);
+        cluster.builder.machines[..nodes].iter_mut().for_each(|machine| change(&mut machine.node));
         (1..=nodes).for_each(|node| cluster.prepare_node(node));
         cluster.start_all();
         cluster
@@ -295,6 +301,10 @@ impl Cluster {
         self.builder.machines[node - 1].node.advertise_client = address.to_owned();
         self.builder.write(node - 1).expect("a file");
         self.start_node(node);
+    }
+
+    pub fn process_id(&self, node: usize) -> u32 {
+        self.nodes[node - 1].id().expect("it runs")
     }
 
     /// `kill -9`.

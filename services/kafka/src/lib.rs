@@ -9,7 +9,7 @@
 //! | `metrics`, `lag` | counting requests; measuring the lag of consumer groups |
 //! | `security` | TLS, SASL, and as whom the gateway calls the cluster |
 //! | `sites`, `mixed_sites` | which of several sites has the gateways' own logs; gateways that know only one |
-//! | `brokers` | which gateways are alive, and which one has a partition or a group |
+//! | `brokers` | which gateways are alive, and which one has a partition, in each zone, or a group |
 //! | `topics` | topics as logs: metadata, creation, deletion and settings |
 //! | `scans` | sharing a scan of all logs between requests |
 //! | `tools` | the requests of tools about the cluster, ACLs, quotas and SCRAM |

@@ -4,7 +4,7 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::LocalBoxFuture;
-use quorate_client::Level;
+use quorate_client::{Client, Level};
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -66,9 +66,14 @@ pub fn run<'a>(
             service.watch_cluster(global, Site::Own);
             let tls = start::open_tls(args, global, &advertised.host, &service).await?;
             let sorted = sort_endpoints(global).await;
-            let own = sdk::listening_client(&sorted, |_| {})?;
-            let metrics = service.is_monitored();
-            let options = Options { tls: tls.is_some(), require_token, metrics };
+            let own = own_client(&sorted)?;
+            let options = Options {
+                tls: tls.is_some(),
+                require_token,
+                metrics: service.is_monitored(),
+                lists_zones: true,
+                zone: global.zone.clone(),
+            };
             let addresses = (address, &advertised);
             let joined = start::join(&own, addresses, args.broker_id, options, &service).await?;
             // A gateway that still waits for its certificate or its lease is not running.
@@ -81,9 +86,10 @@ pub fn run<'a>(
         };
         let Joined { who, sites, origin, brokers, defaults } = joined;
         let broker_id = brokers.own_id();
-        let callers = Callers::new(&global.with_first_site(origin.site));
+        let at_origin = global.with_first_site(origin.site);
+        let callers = Callers::new(&at_origin);
         let gateway = Arc::new(Gateway {
-            own: if sites.are_several() { callers.own()? } else { own },
+            own: if sites.are_several() { own_client(&at_origin)? } else { own },
             sites,
             mirror_level: args.mirror_consistency.map_or(Level::Linearizable, Level::from),
             announced: Default::default(),
@@ -141,6 +147,12 @@ pub fn run<'a>(
             again = service.aborted() => Err(again),
         }
     })
+}
+
+/// The client for leases, groups and transactions. It reads from the leaders in any zone, because
+/// that work must not wait for a follower that is cut off.
+fn own_client(global: &Global) -> Result<Client, Failure> {
+    sdk::listening_client(&Global { zone: None, ..global.clone() }, |_| {})
 }
 
 /// Keeps the lease and coordinates groups, at one home after the other.

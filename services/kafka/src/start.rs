@@ -75,7 +75,7 @@ pub(crate) async fn join(
     let mut step = service.step();
     let mut taken_since = None;
     loop {
-        let (cause, waiting) = match attempt(own, addresses, id, options).await {
+        let (cause, waiting) = match attempt(own, addresses, id, options.clone()).await {
             Ok(Registration::Joined(joined)) => return Ok(joined),
             Ok(Registration::IdTaken(id)) => {
                 if taken_since.get_or_insert_with(Instant::now).elapsed() > ID_FREE_WITHIN {

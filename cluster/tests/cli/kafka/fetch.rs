@@ -3,6 +3,7 @@
 mod compaction;
 mod compressed;
 mod sessions;
+mod zones;
 
 use std::collections::BTreeSet;
 

@@ -6,6 +6,7 @@ mod lease;
 mod neighbours;
 mod options;
 mod outage;
+mod zones;
 
 use std::{
     fmt,
@@ -27,6 +28,7 @@ pub(crate) use self::{
     health::{Findings, Health, ask_nodes},
     lease::{LOG, Registration, create_log},
     options::Options,
+    zones::Zones,
 };
 
 /// The longest name in the DNS.
@@ -113,11 +115,32 @@ impl Brokers {
         self.others.lock().iter().any(|(_, options)| options.is_none())
     }
 
+    /// The live gateways with their zones.
+    pub fn zones(&self) -> Zones {
+        let live = self.live();
+        let own_id = self.own_id();
+        let others = self.others.lock();
+        Zones::new(live, |id| match id == own_id {
+            true => Some(&self.lease.published),
+            false => others.iter().find(|(other, _)| *other == id)?.1.as_ref(),
+        })
+    }
+
+    /// The gateway to which this one sends a consumer in `rack` for the log named `key`, if any.
+    pub fn redirection(&self, key: &str, rack: &str) -> Option<i32> {
+        // Most fetches end here, without a lock.
+        if rack.is_empty() || self.lease.published.zone.as_deref() == Some(rack) {
+            return None;
+        }
+        self.zones().redirection(self.own_id(), key, rack)
+    }
+
     /// Names the gateways that need other settings of a client than this one.
     fn compare_options(&self, service: &Service) {
         let own_id = self.own_id();
         for (id, options) in self.others.lock().clone() {
-            if let Some(option) = options.and_then(|other| self.lease.published.difference(other)) {
+            if let Some(option) = options.and_then(|other| self.lease.published.difference(&other))
+            {
                 service.remind(&format!(
                     "only one of the brokers {own_id} and {id} has {option}, so clients can stall at \
                      the other; give all gateways the same security options"
@@ -141,7 +164,7 @@ impl Brokers {
     pub fn measures_lag(&self) -> bool {
         let own_id = self.own_id();
         let comes_first = |(id, options): &(i32, Option<Options>)| {
-            *id < own_id && options.is_some_and(|options| options.metrics)
+            *id < own_id && options.as_ref().is_some_and(|options| options.metrics)
         };
         self.lease.published.metrics
             && self.may_coordinate()

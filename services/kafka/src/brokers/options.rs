@@ -8,13 +8,18 @@ use quorate_client::CursorInfo;
 use serde::{Deserialize, Serialize};
 
 /// What a client needs in order to connect, and what the other gateways need to share the work.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Options {
     pub tls: bool,
     pub require_token: bool,
     /// It serves metrics, so it can export the lag of consumer groups.
     #[serde(default)]
     pub metrics: bool,
+    /// Its Metadata lists each zone's gateway among a partition's replicas. That of 0.9.0 doesn't.
+    #[serde(default)]
+    pub lists_zones: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 /// The state of the cursor.
@@ -30,7 +35,7 @@ struct Stored {
 
 impl Stored {
     fn encoded(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("numbers and flags are JSON")
+        serde_json::to_vec(self).expect("numbers, flags and text are JSON")
     }
 }
 
@@ -39,13 +44,13 @@ pub(super) fn cursor_name(id: i32) -> String {
 }
 
 impl Options {
-    pub(super) fn state(self, claim: u64) -> Vec<u8> {
-        Stored { claim, options: self, stopped: false }.encoded()
+    pub(super) fn state(&self, claim: u64) -> Vec<u8> {
+        Stored { claim, options: self.clone(), stopped: false }.encoded()
     }
 
     /// The state that a gateway leaves behind when it is shut down.
-    pub(super) fn last_state(self, claim: u64) -> Vec<u8> {
-        Stored { claim, options: self, stopped: true }.encoded()
+    pub(super) fn last_state(&self, claim: u64) -> Vec<u8> {
+        Stored { claim, options: self.clone(), stopped: true }.encoded()
     }
 
     /// The options of the gateway that has this id at the moment, if it has published them.
@@ -57,7 +62,7 @@ impl Options {
     }
 
     /// The option that only one of two gateways has.
-    pub(super) fn difference(self, other: Self) -> Option<&'static str> {
+    pub(super) fn difference(&self, other: &Self) -> Option<&'static str> {
         let tls = (self.tls != other.tls).then_some("--kafka-certificate");
         tls.or((self.require_token != other.require_token).then_some("--require-token"))
     }
@@ -71,7 +76,13 @@ mod tests {
 
     #[test]
     fn options_count_only_for_the_lease_that_published_them() {
-        let options = Options { tls: true, require_token: false, metrics: true };
+        let options = Options {
+            tls: true,
+            require_token: false,
+            metrics: true,
+            lists_zones: true,
+            zone: Some("a".to_owned()),
+        };
         let read = |claim, state: &[u8]| {
             let claims = vec![CursorClaim { claim, ..CursorClaim::default() }];
             let lease = CursorInfo { name: "7".to_owned(), claims, ..CursorInfo::default() };
@@ -81,8 +92,12 @@ mod tests {
                 &[lease, CursorInfo { name: cursor_name(7), state, ..Default::default() }],
             )
         };
-        let stored = br#"{"claim":3,"options":{"tls":true,"require_token":false,"metrics":true}}"#;
+        let stored = br#"{"claim":3,"options":{"tls":true,"require_token":false,"metrics":true,"lists_zones":true,"zone":"a"}}"#;
         assert_eq!(options.state(3), stored);
+        let released =
+            br#"{"claim":3,"options":{"tls":true,"require_token":false,"metrics":true}}"#;
+        let without_zones = Options { lists_zones: false, zone: None, ..options.clone() };
+        assert_eq!(read(3, released), Some(without_zones));
         assert_eq!([read(3, stored), read(4, stored), read(3, b"{")], [Some(options), None, None]);
     }
 }

@@ -8,7 +8,7 @@ use super::{
     chunk::Chunk,
     log::{STEP_TIMEOUT, until},
     memory::{Memory, Share, settle},
-    slot::{Freshness, Slot},
+    slot::{Freshness, Slot, Source},
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -81,7 +81,7 @@ pub(super) async fn gather(
             let chunk = match chunk {
                 Ok(chunk) => chunk,
                 Err(refusal) => {
-                    slot.source = Some(Err(refusal));
+                    slot.source = Some(Source::Refused(refusal));
                     continue;
                 }
             };

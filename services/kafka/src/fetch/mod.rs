@@ -2,7 +2,8 @@
 //!
 //! Every read and tail is linearizable and made with the caller's credentials. So no replica can show a consumer an
 //! older log than it has seen, and the cluster authorizes every record for the caller that gets it. Only a mirror's
-//! copies can have a weaker level, if the operator chooses one.
+//! copies can have a weaker level, if the operator chooses one. A gateway with a zone reads from a replica there, at the
+//! same levels.
 //!
 //! | module | holds |
 //! |---|---|

@@ -17,7 +17,7 @@ use super::{
     response::{Part, Response, Watermarks},
     session::{Basis, Session},
     sessions::NO_SESSION,
-    slot::{Freshness, Slot},
+    slot::{Freshness, Slot, Source},
     watch::LINGER,
 };
 use crate::call::Call;
@@ -79,15 +79,16 @@ async fn fill(call: &Call, session: &mut Session, request: &FetchRequest) {
         let topic_changes = call.gateway.topics.changes();
         session.activate(Basis { request_version: call.version, topic_changes }, never_waits);
         let slots = &mut session.active[..];
-        check(call, slots, freshness).await;
-        is_due |= Instant::now() >= deadline || slots.iter().any(Slot::has_failed);
+        check(call, slots, &request.rack_id, freshness).await;
+        is_due |= Instant::now() >= deadline || slots.iter().any(Slot::is_turned_away);
         if is_due {
             slots.iter_mut().for_each(|slot| slot.next = slot.offset);
         }
         let is_whole = slots.iter().all(|slot| slot.next == slot.offset);
         let gathered = gather(call, slots, size(request.max_bytes), freshness).await;
         counted += gathered.bytes;
-        is_due |= counted >= min_bytes || gathered.is_full || slots.iter().any(Slot::has_failed);
+        is_due |=
+            counted >= min_bytes || gathered.is_full || slots.iter().any(Slot::is_turned_away);
         if is_due && is_whole {
             return;
         }
@@ -100,14 +101,14 @@ async fn fill(call: &Call, session: &mut Session, request: &FetchRequest) {
     }
 }
 
-async fn check(call: &Call, slots: &mut [Slot], freshness: Freshness) {
+async fn check(call: &Call, slots: &mut [Slot], rack: &str, freshness: Freshness) {
     let unchecked: Vec<_> = slots.iter_mut().filter(|slot| slot.needs_check(freshness)).collect();
     if unchecked.is_empty() {
         return;
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     futures::stream::iter(unchecked)
-        .for_each_concurrent(CONCURRENT_CHECKS, |slot| slot.check(call, freshness, deadline))
+        .for_each_concurrent(CONCURRENT_CHECKS, |slot| slot.check(call, rack, freshness, deadline))
         .await;
 }
 
@@ -127,14 +128,19 @@ fn answer(call: &Call, slot: &mut Slot, max_bytes: usize) -> Option<Part> {
         name: slot.name.clone(),
         error_code: 0,
         watermarks: Watermarks::UNKNOWN,
+        preferred_replica: None,
         batches: Vec::new(),
     };
     let chunk = slot.chunk.take();
     match slot.source.as_ref().expect("every active slot has been checked") {
-        Err(refusal) => {
+        Source::Refused(refusal) => {
             part.error_code = report(call, &topic_name(call, &slot.name.topic), refusal)
         }
-        Ok((log, watch)) => {
+        Source::Redirected { replica, watermarks } => {
+            part.preferred_replica = Some(*replica);
+            part.watermarks = *watermarks;
+        }
+        Source::Watched(log, watch) => {
             if let Some((chunk, share)) = chunk {
                 if chunk.next < chunk.bounds.end {
                     let memory = &call.gateway.fetcher.memory;
@@ -152,5 +158,5 @@ fn answer(call: &Call, slot: &mut Slot, max_bytes: usize) -> Option<Part> {
         }
     }
     let has_moved = slot.reported.replace(part.watermarks) != Some(part.watermarks);
-    (has_moved || part.error_code != 0 || !part.batches.is_empty()).then_some(part)
+    (has_moved || slot.is_turned_away() || !part.batches.is_empty()).then_some(part)
 }

@@ -27,6 +27,8 @@ pub(super) struct Part {
     pub name: PartitionName,
     pub error_code: i16,
     pub watermarks: Watermarks,
+    /// The broker from which the client should fetch this partition instead.
+    pub preferred_replica: Option<i32>,
     pub batches: Vec<Bytes>,
 }
 
@@ -102,8 +104,7 @@ impl Encoder {
         let aborted_transactions = 0;
         self.length(aborted_transactions);
         if self.version >= 11 {
-            let preferred_read_replica = -1;
-            self.buffer.put_i32(preferred_read_replica);
+            self.buffer.put_i32(part.preferred_replica.unwrap_or(-1));
         }
         // Never null, which librdkafka can't parse.
         self.length(part.batches.iter().map(Bytes::len).sum());
@@ -169,6 +170,7 @@ mod tests {
                 name: PartitionName { topic: key(topic, version), index },
                 error_code,
                 watermarks: Watermarks { start: 3, end: 9 },
+                preferred_replica: (index % 2 == 1).then_some(index),
                 batches: sizes.into_iter().map(|size| vec![size as u8; size].into()).collect(),
             });
             let sent = Response { error_code: 0, session_id: 77, parts: parts.collect() };
@@ -189,7 +191,8 @@ mod tests {
                     assert_eq!(data.error_code, part.error_code);
                     assert_eq!((data.high_watermark, data.last_stable_offset), (9, 9));
                     assert_eq!(data.log_start_offset, if version >= 5 { 3 } else { -1 });
-                    assert_eq!(data.preferred_read_replica.0, -1);
+                    let preferred = part.preferred_replica.filter(|_| version >= 11);
+                    assert_eq!(data.preferred_read_replica.0, preferred.unwrap_or(-1));
                     assert_eq!(data.records, Some(Bytes::from(part.batches.concat())));
                 }
             }

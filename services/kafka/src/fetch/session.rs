@@ -110,7 +110,7 @@ impl Session {
             self.basis = basis;
             self.review_at = now + REVIEW_EVERY;
             self.active.extend(self.resting.drain().map(|(_, slot)| slot));
-            for slot in self.active.iter_mut().filter(|slot| !slot.has_failed()) {
+            for slot in self.active.iter_mut().filter(|slot| !slot.is_turned_away()) {
                 slot.source = None;
             }
         } else {

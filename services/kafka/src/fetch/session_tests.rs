@@ -18,6 +18,7 @@ use super::{
     log::{Bounds, Log},
     session::{Basis, Session},
     sessions::{CALLER_BYTES, KEPT_FOR, NO_SESSION, Sessions},
+    slot::Source,
     watch::{TRUSTED_FOR, Watch},
 };
 use crate::{
@@ -150,7 +151,7 @@ impl Watched {
         let mut indexes = Vec::new();
         for slot in &mut session.active {
             let watch = self.watches[slot.name.index as usize].clone();
-            slot.source = Some(Ok((self.log.clone(), watch)));
+            slot.source = Some(Source::Watched(self.log.clone(), watch));
             indexes.push(slot.name.index);
         }
         session.rest();

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{
     chunk::Chunk,
-    log::{Log, until},
+    log::{Log, signed, until},
     memory::{MIB, Share},
     news::{IDS_SINCE, News, PartitionName},
     response::Watermarks,
@@ -31,6 +31,17 @@ pub(super) struct Freshness {
     pub must_ask: bool,
 }
 
+/// What a request has found out about a partition.
+pub(super) enum Source {
+    Watched(Log, Arc<Watch>),
+    /// The gateway with this id is in the consumer's zone, and has its records.
+    Redirected {
+        replica: i32,
+        watermarks: Watermarks,
+    },
+    Refused(Refusal),
+}
+
 pub(super) struct Slot {
     pub name: PartitionName,
     /// Its place in the request that added it.
@@ -45,7 +56,7 @@ pub(super) struct Slot {
     /// The records from `offset` up to here have been counted towards `min_bytes`.
     pub next: u64,
     /// `None` if the log has to be looked up.
-    pub source: Option<Result<(Log, Arc<Watch>), Refusal>>,
+    pub source: Option<Source>,
     pub chunk: Option<(Chunk, Share)>,
     /// What the last answer with this partition has reported.
     pub reported: Option<Watermarks>,
@@ -82,12 +93,16 @@ impl Slot {
         self.limit.min(max_bytes).max(1)
     }
 
-    pub fn has_failed(&self) -> bool {
-        matches!(self.source, Some(Err(_)))
+    /// Whether the client has to learn at once that it gets no records here.
+    pub fn is_turned_away(&self) -> bool {
+        matches!(self.source, Some(Source::Redirected { .. } | Source::Refused(_)))
     }
 
-    pub fn watched(&self) -> Option<&(Log, Arc<Watch>)> {
-        self.source.as_ref()?.as_ref().ok()
+    pub fn watched(&self) -> Option<(&Log, &Arc<Watch>)> {
+        match self.source.as_ref()? {
+            Source::Watched(log, watch) => Some((log, watch)),
+            Source::Redirected { .. } | Source::Refused(_) => None,
+        }
     }
 
     /// Has the partition added to `news` as soon as it needs attention.
@@ -100,8 +115,8 @@ impl Slot {
     pub fn needs_check(&self, freshness: Freshness) -> bool {
         match &self.source {
             None => true,
-            Some(Ok((log, watch))) => !self.can_rely_on(log, watch, freshness),
-            Some(Err(_)) => false,
+            Some(Source::Watched(log, watch)) => !self.can_rely_on(log, watch, freshness),
+            Some(Source::Redirected { .. } | Source::Refused(_)) => false,
         }
     }
 
@@ -111,12 +126,19 @@ impl Slot {
         !freshness.must_ask && agrees && watch.vouches_for(self.offset, freshness.began)
     }
 
-    /// Finds the partition's log and its end.
-    pub async fn check(&mut self, call: &Call, freshness: Freshness, deadline: Instant) {
-        self.source = Some(until(deadline, self.find(call, freshness)).await);
+    /// Finds the partition's log and its end, for a consumer in `rack`.
+    pub async fn check(
+        &mut self,
+        call: &Call,
+        rack: &str,
+        freshness: Freshness,
+        deadline: Instant,
+    ) {
+        let found = until(deadline, self.find(call, rack, freshness)).await;
+        self.source = Some(found.unwrap_or_else(Source::Refused));
     }
 
-    async fn find(&self, call: &Call, freshness: Freshness) -> Result<(Log, Arc<Watch>), Refusal> {
+    async fn find(&self, call: &Call, rack: &str, freshness: Freshness) -> Result<Source, Refusal> {
         let watches = &call.gateway.fetcher.watches;
         let PartitionName { topic: key, index } = &self.name;
         let resolved = match call.version >= IDS_SINCE {
@@ -127,11 +149,13 @@ impl Slot {
         // Another topic may take the name at any moment.
         let is_wanted = |log: &Log| resolved.is_none() || log.partition.topic_id == key.id();
         let log = Log::of(call, topic, *index).await?;
-        if let Some(watch) = watches.get(&log)
+        let redirection = call.gateway.brokers.redirection(&log.partition.log, rack);
+        if redirection.is_none()
+            && let Some(watch) = watches.get(&log)
             && is_wanted(&log)
             && self.can_rely_on(&log, &watch, freshness)
         {
-            return Ok((log, watch));
+            return Ok(Source::Watched(log, watch));
         }
         // Only a linearizable read may declare an offset out of range, because consumers then skip or repeat records.
         let (log, bounds) = Box::pin(Log::locate(call, topic, *index)).await?;
@@ -147,7 +171,14 @@ impl Slot {
             let message = format!("the log ends at offset {}", bounds.end);
             return Err(Refusal::new(ResponseError::OffsetOutOfRange, message));
         }
+        // Clients return to the leader when a replica finds their offset out of range. So the leader
+        // keeps the offsets below the log's start, which only an archive may still have.
+        let start = log.earliest(bounds);
+        if let Some(replica) = redirection.filter(|_| self.offset >= start) {
+            let watermarks = Watermarks { start: signed(start), end: signed(bounds.end) };
+            return Ok(Source::Redirected { replica, watermarks });
+        }
         let watch = watches.start(&log, bounds);
-        Ok((log, watch))
+        Ok(Source::Watched(log, watch))
     }
 }

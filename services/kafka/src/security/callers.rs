@@ -105,11 +105,6 @@ impl Callers {
         Self { global: global.clone(), known: Mutex::default(), next_id: AtomicU64::new(0) }
     }
 
-    /// A client with the gateway's own permissions.
-    pub fn own(&self) -> Result<Client, Error> {
-        sdk::builder(&self.global).build()
-    }
-
     /// A client with the permissions of `principal`. Its calls are refused unless the gateway may `delegate`.
     pub fn acting_for(&self, principal: &str) -> Result<Client, Error> {
         sdk::builder(&self.global).acting_for(principal).build()
@@ -117,7 +112,7 @@ impl Callers {
 
     fn client(&self, credentials: &Credentials) -> Result<Client, Error> {
         match credentials {
-            Credentials::Own => self.own(),
+            Credentials::Own => sdk::builder(&self.global).build(),
             Credentials::Certified(Certified { principal, certificate }) => {
                 sdk::builder(&self.global)
                     .acting_for(principal)

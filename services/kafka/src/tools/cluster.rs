@@ -34,12 +34,14 @@ pub(crate) async fn describe_cluster(
             .with_error_message(Some(message.into()));
     }
     let gateway = &call.gateway;
-    let live = gateway.brokers.live();
-    let brokers = live.iter().map(|broker| {
+    let zones = gateway.brokers.zones();
+    let brokers = zones.live.iter().map(|broker| {
+        let rack = zones.zone_of(broker).map(str::to_owned);
         DescribeClusterBroker::default()
             .with_broker_id(broker.id.into())
             .with_host(StrBytes::from_string(broker.host.clone()))
             .with_port(broker.port.into())
+            .with_rack(rack.map(StrBytes::from_string))
     });
     answer
         .with_cluster_id(StrBytes::from_string(gateway.cluster_id.clone()))

@@ -91,12 +91,14 @@ pub(crate) async fn metadata(
     let details = call.version >= EPOCHS_SINCE || !gateway.health.findings().is_healthy();
     let wanted = Wanted { last_known: false, creation: request.allow_auto_topic_creation, details };
     let (topics, survey) = gather(call, asked, wanted).await?;
-    check_reachable(call, &survey.live);
-    let brokers = survey.live.iter().map(|broker| {
+    check_reachable(call, &survey.zones.live);
+    let brokers = survey.zones.live.iter().map(|broker| {
+        let rack = survey.zones.zone_of(broker).map(str::to_owned);
         MetadataResponseBroker::default()
             .with_node_id(broker.id.into())
             .with_host(StrBytes::from_string(broker.host.clone()))
             .with_port(broker.port.into())
+            .with_rack(rack.map(StrBytes::from_string))
     });
     Ok(MetadataResponse::default()
         .with_brokers(brokers.collect())
@@ -313,7 +315,7 @@ fn answer(call: &Call, survey: &Survey, (asked, found): Found) -> MetadataRespon
         // A partition that is down keeps its leader, so that clients continue as soon as it is back.
         MetadataResponsePartition::default()
             .with_partition_index(index)
-            .with_leader_id(replicas.leader)
+            .with_leader_id(replicas.leader())
             .with_leader_epoch(if epoch == 0 { unforked } else { epoch })
             .with_replica_nodes(replicas.all())
             .with_isr_nodes(replicas.in_sync())

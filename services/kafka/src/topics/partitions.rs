@@ -78,7 +78,7 @@ fn describe(survey: &Survey, topic: &Summary, index: i32) -> PartitionAnswer {
     let replicas = survey.replicas(topic, index);
     PartitionAnswer::default()
         .with_partition_index(index)
-        .with_leader_id(if replicas.is_down { NO_LEADER } else { replicas.leader })
+        .with_leader_id(if replicas.is_down { NO_LEADER } else { replicas.leader() })
         .with_leader_epoch(survey.epoch(topic, index))
         .with_replica_nodes(replicas.all())
         .with_isr_nodes(replicas.in_sync())

@@ -165,7 +165,7 @@ pub(crate) async fn alter_partition_reassignments(
 /// Succeeds if the partition is already where it should be. `None` cancels a reassignment.
 fn reassign(replicas: &Replicas, wanted: Option<&[BrokerId]>) -> Result<(), Refusal> {
     match wanted {
-        Some(wanted) if wanted == [replicas.leader] => Ok(()),
+        Some(wanted) if wanted == replicas.gateways => Ok(()),
         Some(_) => Err(Refusal::new(
             ResponseError::InvalidReplicaAssignment,
             "partitions can't be assigned to brokers, which are gateways and store nothing; \

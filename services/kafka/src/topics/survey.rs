@@ -1,8 +1,8 @@
 //! The replicas of partitions, as Kafka's clients see them.
 //!
-//! A healthy partition has one replica: its gateway. The nodes are not brokers, so one appears only
-//! while its replica has failed, as a further replica that is offline. A partition that can't be
-//! used has no replica in sync.
+//! The replicas of a healthy partition are gateways: its leader, and one in each other zone. The
+//! nodes are not brokers, so one appears only while its replica has failed, as a further replica that
+//! is offline. A partition that can't be used has no replica in sync.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use quorate_proto::topics::is_topic_name;
 
 use super::{announced::Later, cache::Summary, log_name};
 use crate::{
-    brokers::{self, Broker, Findings},
+    brokers::{Findings, Zones},
     call::Call,
 };
 
@@ -37,25 +37,30 @@ pub(super) async fn find_if_down(call: &Call, name: &str) -> Option<Topic> {
 }
 
 pub(crate) struct Replicas {
-    pub leader: BrokerId,
+    /// The leader is the first one.
+    pub gateways: Vec<BrokerId>,
     /// Its group has no majority, or its log is lost.
     pub is_down: bool,
     pub offline: Vec<BrokerId>,
 }
 
 impl Replicas {
+    pub fn leader(&self) -> BrokerId {
+        self.gateways[0]
+    }
+
     pub fn all(&self) -> Vec<BrokerId> {
-        [self.leader].into_iter().chain(self.offline.iter().copied()).collect()
+        self.gateways.iter().chain(&self.offline).copied().collect()
     }
 
     pub fn in_sync(&self) -> Vec<BrokerId> {
-        if self.is_down { Vec::new() } else { vec![self.leader] }
+        if self.is_down { Vec::new() } else { self.gateways.clone() }
     }
 }
 
 /// What one answer reports about the cluster.
 pub(crate) struct Survey {
-    pub live: Arc<Vec<Broker>>,
+    pub zones: Zones,
     pub(super) later: Later,
     findings: Arc<Findings>,
     /// Each site numbers its own groups, so a log's number may not be one of the site that writes.
@@ -67,7 +72,7 @@ impl Survey {
         let gateway = &call.gateway;
         let has_one_site = !gateway.sites.are_several();
         Self {
-            live: gateway.brokers.live(),
+            zones: gateway.brokers.zones(),
             later,
             findings: gateway.health.findings(),
             has_one_site,
@@ -90,7 +95,7 @@ impl Survey {
         let offline =
             condition.failed_nodes.into_iter().map(|node| as_broker(node).unwrap_or(i32::MAX));
         Replicas {
-            leader: brokers::owner(&self.live, &log).id.into(),
+            gateways: self.zones.replicas(&log).map(BrokerId).collect(),
             is_down: condition.is_down || self.later.is_lost(&log),
             offline: offline.map(BrokerId).collect(),
         }

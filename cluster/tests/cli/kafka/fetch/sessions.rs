@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-struct Consumer {
+pub(super) struct Consumer {
     connection: Connection,
     session_id: i32,
     epoch: i32,
@@ -27,7 +27,7 @@ struct Consumer {
 
 impl Consumer {
     /// Opens a session at offset 0 of these many partitions.
-    fn open(mut connection: Connection, name: &str, partitions: usize) -> Self {
+    pub fn open(mut connection: Connection, name: &str, partitions: usize) -> Self {
         let request = waiting(name, &vec![0; partitions], 1).with_session_epoch(0);
         let answer = connection.call(12, &request);
         assert_eq!(answer.responses[0].partitions.len(), partitions);
@@ -36,7 +36,7 @@ impl Consumer {
     }
 
     #[track_caller]
-    fn fetch(&mut self, request: FetchRequest) -> Vec<PartitionData> {
+    pub fn fetch(&mut self, request: FetchRequest) -> Vec<PartitionData> {
         self.epoch += 1;
         let request = request.with_session_id(self.session_id).with_session_epoch(self.epoch);
         let answer = self.connection.call(12, &request);
@@ -46,7 +46,7 @@ impl Consumer {
 }
 
 /// A request that names no partition.
-fn unchanged(max_wait_ms: i32) -> FetchRequest {
+pub(super) fn unchanged(max_wait_ms: i32) -> FetchRequest {
     FetchRequest::default().with_min_bytes(1).with_max_wait_ms(max_wait_ms)
 }
 
