@@ -213,7 +213,10 @@ def check_addresses(chart: Chart) -> None:
 def check_scheduling(chart: Chart) -> None:
     templates = pods(chart.render(*EVERYTHING))
     label = "metadata.labels['topology.kubernetes.io/zone']"
-    assert variables(templates["quorate"])["QUORATE_ZONE"] == {"fieldRef": {"fieldPath": label}}
+    without_zones = pods(chart.render(*EVERYTHING, "--set", "zones.enabled=false"))
+    for name in ("quorate", "quorate-gateway", "quorate-kafka"):
+        assert variables(templates[name])["QUORATE_ZONE"] == {"fieldRef": {"fieldPath": label}}
+        assert "QUORATE_ZONE" not in variables(without_zones[name])
     constraints = templates["quorate"]["spec"]["topologySpreadConstraints"]
     assert [constraint["topologyKey"] for constraint in constraints] == ["rack", "topology.kubernetes.io/zone"]
     assert all("labelSelector" in constraint for constraint in constraints)

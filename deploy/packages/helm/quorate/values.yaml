@@ -40,7 +40,7 @@ resources:
 separateMachines: true
 
 zones:
-  # Spreads the pods over the zones, and gives each node the zone of its machine.
+  # Spreads the pods over the zones, and gives each node and each gateway the zone of its machine.
   enabled: false
   # The pod's label with its zone. If empty, topology.kubernetes.io/zone, which Kubernetes adds from 1.35 on.
   podLabel: ""

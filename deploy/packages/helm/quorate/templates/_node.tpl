@@ -11,11 +11,8 @@ env:
   - { name: QUORATE_LISTEN_HTTP, value: "{{ $host }}:7301" }
   - { name: QUORATE_LISTEN_ADVERTISE_CLIENT, value: "$(QUORATE_NAME).{{ include "quorate.advertisedDomain" . }}:7101" }
   - { name: QUORATE_LISTEN_ADVERTISE_PEER, value: "$(QUORATE_NAME).{{ include "quorate.domain" . }}:7201" }
-  {{- if (.Values.zones).enabled }}
-  - name: QUORATE_ZONE
-    valueFrom:
-      fieldRef:
-        fieldPath: metadata.labels['{{ .Values.zones.podLabel | default "topology.kubernetes.io/zone" }}']
+  {{- range (include "quorate.zone" . | fromYaml).env }}
+  - {{ toJson . }}
   {{- end }}
   {{- if .Values.tls.secret }}
   - { name: QUORATE_TLS_CERTIFICATE, value: /etc/quorate/tls/tls.crt }

@@ -157,6 +157,17 @@ volumes:
   {{- end }}
 {{- end -}}
 
+{{- /* The zone of a pod's machine, in the form of "quorate.client". */ -}}
+{{- define "quorate.zone" -}}
+env:
+  {{- if (.Values.zones).enabled }}
+  - name: QUORATE_ZONE
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.labels['{{ .Values.zones.podLabel | default "topology.kubernetes.io/zone" }}']
+  {{- end }}
+{{- end -}}
+
 {{- /* The variables in `defaults` that `overrides` doesn't set: Helm 4 refuses a container that has one twice. */ -}}
 {{- define "quorate.unlessOverridden" -}}
 {{- $overridden := dict -}}

@@ -54,7 +54,7 @@ spec:
           livenessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, timeoutSeconds: 5, failureThreshold: 6 }
           readinessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, periodSeconds: 5, timeoutSeconds: 2 }
           {{- end }}
-      {{- include "quorate.pod.inputs" (dict "own" $gateway "parts" (list $client)) | indent 6 }}
+      {{- include "quorate.pod.inputs" (dict "own" $gateway "parts" (list $client (include "quorate.zone" .))) | indent 6 }}
 ---
 apiVersion: v1
 kind: Service

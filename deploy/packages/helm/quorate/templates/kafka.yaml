@@ -65,7 +65,7 @@ spec:
             - { name: metrics, containerPort: 7380 }
           # A gateway is ready only while it holds its lease.
           {{- include "quorate.container.probes" . | nindent 10 }}
-      {{- include "quorate.pod.inputs" (dict "own" $kafka "parts" (list $client (include "quorate.kafka" $kafka))) | indent 6 }}
+      {{- include "quorate.pod.inputs" (dict "own" $kafka "parts" (list $client (include "quorate.zone" .) (include "quorate.kafka" $kafka))) | indent 6 }}
 {{- include "quorate.serviceBudget" $workload }}
 {{- include "quorate.account" $workload }}
 {{- end }}
