@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log"
+	"os"
 	"strconv"
 	"time"
 
@@ -47,7 +48,7 @@ func (c franzConsumer) leave() { c.client.CloseAllowingRebalance() }
 // The options of a group's member. The protocol is a value of Kafka's setting `group.protocol`; empty means classic.
 func memberOptions(group, topic, protocol string) []kgo.Opt {
 	options := []kgo.Opt{
-		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.Rack(os.Getenv("KAFKA_RACK")),
 		kgo.SessionTimeout(6 * time.Second), kgo.HeartbeatInterval(500 * time.Millisecond), kgo.RebalanceTimeout(10 * time.Second),
 		// By default, the client hides an offset that is out of range, and continues elsewhere.
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),

@@ -19,7 +19,8 @@ pub const REPLICAS: usize = 3;
 /// The exit code of a node that was removed.
 pub const REMOVED: i32 = 78;
 
-const ZONES: [&str; REPLICAS] = ["a", "b", "c"];
+/// The names of the zones, if a cluster has any.
+pub const ZONES: [&str; REPLICAS] = ["a", "b", "c"];
 
 /// The settings of a cluster.
 #[derive(Clone, Debug)]

@@ -38,7 +38,7 @@ use uuid::Uuid;
 
 use self::observer::Observer;
 pub use self::{
-    config::{REMOVED, REPLICAS, Settings},
+    config::{REMOVED, REPLICAS, Settings, ZONES},
     image::Image,
     view::{Leader, View},
 };

@@ -23,7 +23,13 @@ pub use self::{
     wire::KafkaUser,
 };
 use super::{
-    World, cluster::Cluster, commands, machine::Machine, needs::Need, rack::Port, topology::Service,
+    World,
+    cluster::{Cluster, ZONES},
+    commands,
+    machine::Machine,
+    needs::Need,
+    rack::Port,
+    topology::Service,
 };
 use crate::{
     finding::Finding,
@@ -111,6 +117,10 @@ impl Gateways {
     pub fn client_variables(&self) -> Vec<(&'static str, OsString)> {
         let addresses: Vec<_> = self.addresses().map(|address| address.to_string()).collect();
         let mut variables = vec![("KAFKA_BROKERS", addresses.join(",").into())];
+        if self.site.settings.has_zones {
+            // The first gateway is in that zone, and the others redirect the consumers to it.
+            variables.push(("KAFKA_RACK", ZONES[0].into()));
+        }
         if self.site.is_secured() {
             variables.push(("KAFKA_CA", self.site.own("ca.pem").into()));
             variables.push(("KAFKA_USER", credentials::CLIENT.into()));
@@ -165,6 +175,10 @@ impl Gateways {
         // For KIP-848, the same session as the suite's classic members ask for.
         command.args(["--kafka-session-timeout", "6s"]);
         command.env("QUORATE_PROFILE", &profiles[0]);
+        if self.site.settings.has_zones {
+            // Released gateways ignore the variable, but would refuse the option.
+            command.env("QUORATE_ZONE", ZONES[(id as usize - 1) % ZONES.len()]);
+        }
         for other in &profiles[1..] {
             command.arg("--other-site").arg(other);
         }
