@@ -29,6 +29,7 @@ struct Counting {
     /// Each such row has a clone.
     loans: Arc<()>,
     most: Cell<usize>,
+    lookups: Cell<usize>,
 }
 
 struct Lent {
@@ -46,6 +47,7 @@ impl View for Counting {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         let mut row = self.state.get(key)?;
         if key[0] == ROW {
+            self.lookups.set(self.lookups.get() + 1);
             row = row.map(|row| Bytes::from_owner(Lent { row, _loan: self.loans.clone() }));
             self.most.set(self.most.get().max(Arc::strong_count(&self.loans) - 1));
         }
@@ -61,12 +63,19 @@ impl View for Counting {
     }
 }
 
-/// Runs a command, and returns the most rows that it had in memory at once.
-fn most_rows_held(group: &mut Group, command: impl Into<Command>) -> usize {
-    let before = Counting { state: group.state.clone(), loans: Arc::default(), most: Cell::new(0) };
+/// Runs a command, and returns what it has read.
+fn count_reads(group: &mut Group, command: impl Into<Command>) -> Counting {
+    let state = group.state.clone();
+    let before =
+        Counting { state, loans: Arc::default(), most: Cell::new(0), lookups: Cell::new(0) };
     group.run_at(command, NOW + 10).expect("it is accepted");
     commit(&before, &group.items[group.items.len() - 1..]).expect("no damage");
-    before.most.get()
+    before
+}
+
+/// Runs a command, and returns the most rows that it had in memory at once.
+fn most_rows_held(group: &mut Group, command: impl Into<Command>) -> usize {
+    count_reads(group, command).most.get()
 }
 
 fn keys() -> Vec<String> {
@@ -171,4 +180,11 @@ fn a_store_divides_small_entries_that_copy_large_rows_among_several_writes() {
     let store = open(&dirs[1]);
     assert_eq!(store.apply(&group.items).unwrap().len(), group.items.len());
     assert_eq!(store.view().unwrap().digest(), group.state.reader().unwrap().digest());
+}
+
+#[test]
+fn a_compare_and_set_looks_its_row_up_once() {
+    let mut group = filled(Limits::default());
+    let swap = write(&[("0", Some("new"))], &[("0", Some(0))]);
+    assert_eq!(count_reads(&mut group, swap).lookups.get(), 1);
 }

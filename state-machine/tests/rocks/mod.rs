@@ -1,6 +1,7 @@
 //! The store on disk: what is left after each kind of exit, and errors for damaged files.
 #![cfg(feature = "rocksdb")]
 
+mod cold;
 mod damage;
 mod ends;
 mod settings;
