@@ -25,6 +25,7 @@ mod rocks;
 mod rocks_model;
 mod row_removal;
 mod script;
+mod size_limits;
 mod skips;
 mod splits;
 #[cfg(feature = "rocksdb")]

@@ -7,7 +7,7 @@ use crate::{
     clock::Stamp,
     cursor,
     keys::{self, BatchKey},
-    retention::{AT_ONCE, Retained, Retention},
+    retention::{AT_ONCE, Retained, Retention, Slack},
     types::{Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
@@ -19,10 +19,19 @@ pub(crate) fn schedule<V: View>(
     log: &mut LogMeta,
     oldest: Option<&BatchKey>,
 ) {
-    let Some(retained) = log.retained else { return };
-    let due =
-        retained.retention.due(log, retained.since, oldest, session.group.ages_in(&log.aging));
+    let due = due(session, log, oldest, Slack::at(session.group.level));
     set_due(session, log, due);
+}
+
+/// When a log has to be checked next. `oldest`: its first batch.
+pub(super) fn due<V>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    oldest: Option<&BatchKey>,
+    slack: Slack,
+) -> Option<TimestampMs> {
+    let retained = log.retained?;
+    retained.retention.due(log, retained.since, oldest, session.group.ages_in(&log.aging), slack)
 }
 
 pub(crate) fn set_due<V: View>(
@@ -85,7 +94,9 @@ pub(crate) fn apply_to<V: View>(
     let since = session.now();
     log.retained = retention.map(|retention| Retained { retention, since, due: None });
     let oldest = (log.records() > 0).then(|| session.batch(name, log, log.start_offset));
-    schedule(session, log, oldest.transpose()?.as_ref());
+    // New limits trim what their dry run has shown.
+    let due = due(session, log, oldest.transpose()?.as_ref(), Slack::None);
+    set_due(session, log, due);
     schedule_acknowledged(session, log);
     Ok(())
 }
@@ -103,12 +114,7 @@ pub(crate) fn appended<V: View>(
     if log.start_offset == before {
         schedule(session, log, Some(batch));
     } else if retained.due != Some(AT_ONCE)
-        && retained.retention.due(
-            log,
-            retained.since,
-            Some(&oldest),
-            session.group.ages_in(&log.aging),
-        ) == Some(AT_ONCE)
+        && due(session, log, Some(&oldest), Slack::at(session.group.level)) == Some(AT_ONCE)
     {
         schedule(session, log, Some(&oldest));
     }

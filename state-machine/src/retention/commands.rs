@@ -1,8 +1,8 @@
 //! The commands that set and enforce retention.
 
 use super::{
-    Retention,
-    apply::{apply_to, decide, schedule, set_due},
+    Retention, Slack,
+    apply::{apply_to, decide, due, schedule, set_due},
 };
 use crate::{
     access::{Action, Permission},
@@ -141,9 +141,7 @@ impl Replicated for Retain {
             true => session.wall,
             false => session.now(),
         };
-        let idle = || {
-            retained.retention.due(&log, retained.since, None, session.group.ages_in(&log.aging))
-        };
+        let idle = || due(session, &log, None, Slack::None);
         if log.records() == 0 && idle().is_some_and(|due| due <= now) {
             let delete = DeleteLog { name: self.name.clone(), incarnation: Some(shown) };
             return Ok(delete.apply(session, context)?.map(DeleteLog::accepted));

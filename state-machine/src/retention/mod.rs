@@ -11,6 +11,7 @@ use crate::{
     clock::Ages,
     codec::{Input, Malformed, Output, put_option},
     keys::BatchKey,
+    level::FormatLevel,
     types::{Offset, TimestampMs},
     values::LogMeta,
     view::ViewError,
@@ -26,7 +27,7 @@ pub enum OnFull {
     RefuseAppends,
 }
 
-/// Limits of a log. Whole batches are trimmed, oldest first, as soon as one limit is exceeded.
+/// Limits of a log. Whole batches are trimmed, oldest first, when one limit is exceeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Retention {
     /// Older records expire.
@@ -68,12 +69,32 @@ pub struct Retained {
 /// The due time of logs that exceed a limit.
 pub(crate) const AT_ONCE: TimestampMs = TimestampMs(0);
 
-/// Each check trims at least this fraction of a log's maximum age, so that a busy log is not checked
+/// A log is checked when it has passed a limit by this fraction, so that a busy log is not checked
 /// for every batch.
 const STEPS: u64 = 100;
 
 /// The shortest time between two such checks, milliseconds.
 const SHORTEST_STEP_MS: u64 = 1000;
+
+/// How far a log may pass its limits on bytes and records before it is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slack {
+    None,
+    OneStep,
+}
+
+impl Slack {
+    pub(crate) fn at(level: FormatLevel) -> Self {
+        if level >= FormatLevel::SERVICE { Self::OneStep } else { Self::None }
+    }
+
+    fn added_to(self, max: u64) -> u64 {
+        match self {
+            Self::None => max,
+            Self::OneStep => max.saturating_add(max / STEPS),
+        }
+    }
+}
 
 impl Retention {
     /// Whether it limits nothing.
@@ -98,10 +119,10 @@ impl Retention {
     }
 
     /// Whether the log exceeds a limit, so that its oldest records have to be trimmed.
-    fn is_exceeded(&self, log: &LogMeta) -> bool {
+    fn is_exceeded(&self, log: &LogMeta, slack: Slack) -> bool {
         self.on_full == OnFull::TrimOldest
-            && (self.max_bytes.is_some_and(|max| log.counted_bytes() > max)
-                || self.max_records.is_some_and(|max| log.records() > max))
+            && (self.max_bytes.is_some_and(|max| log.counted_bytes() > slack.added_to(max))
+                || self.max_records.is_some_and(|max| log.records() > slack.added_to(max)))
     }
 
     /// When the log has to be checked next. `oldest`: its first batch.
@@ -111,13 +132,14 @@ impl Retention {
         since: TimestampMs,
         oldest: Option<&BatchKey>,
         ages: Ages<'_>,
+        slack: Slack,
     ) -> Option<TimestampMs> {
         let Some(oldest) = oldest else {
             let quiet = log.created.max(log.last_timestamp).max(since);
             let is_empty = log.table.as_ref().is_none_or(|table| table.keys == 0);
             return self.delete_idle_ms.filter(|_| is_empty).map(|idle| ages.reaches(quiet, idle));
         };
-        if self.is_exceeded(log) && !is_newest(log, oldest) {
+        if self.is_exceeded(log, slack) && !is_newest(log, oldest) {
             return Some(AT_ONCE);
         }
         self.max_age_ms.map(|age| ages.reaches(oldest.timestamp, checked_at_age(age)))
@@ -286,7 +308,7 @@ mod tests {
             let mut after = log;
             after.start_offset = kept;
             after.trimmed_bytes = oldest.map_or(after.total_bytes, |key| key.bytes_before);
-            let due = retention.due(&after, now, oldest, group.ages());
+            let due = retention.due(&after, now, oldest, group.ages(), Slack::None);
             prop_assert!(due.is_none_or(|due| due > now), "it would be checked again at once");
         }
     }
