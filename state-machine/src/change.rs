@@ -42,7 +42,7 @@ impl Change {
                 _ => None,
             },
             Write::Delete(key) if key.first() == Some(&LOG) => Some(Self::Gone(name(key))),
-            Write::Delete(_) | Write::DeleteRange(..) => None,
+            Write::Delete(_) | Write::DeleteRange(..) | Write::Trim(_) => None,
         }
     }
 }

@@ -53,6 +53,9 @@
 //! slice of the Raft entry. "Bytes before" counts all earlier batches of the log, trimmed ones
 //! included: the bytes that a trim frees are the difference of two such numbers. It counts plain
 //! bytes. "Saved" is the same sum of [`crate::retention::savings`]: a varint, left out if it is 0.
+//!
+//! A store may still have batches that end below their log's start. They are no part of the state,
+//! and every search begins at the start or after it.
 
 use smallvec::SmallVec;
 

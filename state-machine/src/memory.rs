@@ -50,13 +50,19 @@ impl Memory {
                 Write::Delete(key) => {
                     self.rows.remove(key.as_slice());
                 }
-                Write::DeleteRange(from, to) => {
-                    let gone: Vec<_> = self.range(&from, &to).map(|(key, _)| key.clone()).collect();
-                    gone.iter().for_each(|key| {
-                        self.rows.remove(key);
-                    });
+                Write::DeleteRange(from, to) => self.delete_range(&from, &to),
+                Write::Trim(trimmed) => {
+                    let (from, to) = trimmed.keys();
+                    self.delete_range(&from, &to);
                 }
             }
+        }
+    }
+
+    fn delete_range(&mut self, from: &[u8], to: &[u8]) {
+        let gone: Vec<_> = self.range(from, to).map(|(key, _)| key.clone()).collect();
+        for key in gone {
+            self.rows.remove(&key);
         }
     }
 

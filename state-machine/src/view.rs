@@ -1,7 +1,10 @@
 //! The interface between apply and a store: an ordered map to read, and a list of writes.
 //! Implemented by [`crate::memory`], `crate::rocks` and [`crate::image`].
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 
@@ -10,6 +13,7 @@ use crate::{
     keys::{self, Key},
     level::Newer,
     store::SegmentFiles,
+    types::{Incarnation, Offset},
     values::Unreadable,
 };
 
@@ -174,6 +178,31 @@ pub enum Write {
     Delete(Key),
     /// Removes every key from the first (inclusive) to the second (exclusive).
     DeleteRange(Key, Key),
+    /// Gives up the batches that a log's start has passed.
+    Trim(TrimmedBatches),
+}
+
+/// Batches that neither apply nor any read uses again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrimmedBatches {
+    pub log: Incarnation,
+    /// From the log's previous start to its new one. The batches that end in this range are meant.
+    pub offsets: Range<Offset>,
+    /// Their plain bytes.
+    pub bytes: u64,
+    /// The plain bytes of the log's other batches.
+    pub kept_bytes: u64,
+    /// Whether a store may delete them later. Otherwise an older build may get the state, and would take them for live.
+    pub may_stay: bool,
+}
+
+impl TrimmedBatches {
+    /// Their keys: from (inclusive) and to (exclusive).
+    #[must_use]
+    pub fn keys(&self) -> (Key, Key) {
+        let from = keys::batches_from(self.log, self.offsets.start);
+        (from, keys::batches_from(self.log, self.offsets.end))
+    }
 }
 
 /// Changes to be made in this order, all or none.

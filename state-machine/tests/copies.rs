@@ -1,10 +1,11 @@
-//! Copies of logs, and what archivers do to retention. Every history is also applied in one batch, with the same result.
+//! Copies of logs, and what archivers do to retention. Every history is also applied in one batch, and to a store
+//! that never deletes trimmed batches, with the same result.
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Quotas, Rule},
-    apply::ApplyItem,
+    apply::{self, ApplyItem},
     archive::Report,
     batch::{RecordRef, encode},
     clock::{GRANT_MS, Stamp, Tenure, Trust},
@@ -12,12 +13,14 @@ use quorate_state_machine::{
     copy::{INCARNATIONS, LEAP},
     cursor::{Ack, Ask, Cursor, CursorCopy, CursorName, Delivered, Hold, Mode, Span, Start},
     entry::EntryBuilder,
+    keys::BatchKey,
     level::FormatLevel,
     limits::MAX_ARCHIVES,
     memory::Memory,
     outcome::{Accepted, LogDescription, Refused},
     retention::{OnFull, Retention},
     types::*,
+    view::Write,
 };
 
 pub(super) const NOW: u64 = 1_700_000_000_000;
@@ -125,7 +128,24 @@ impl Drop for Group {
             other.apply(&self.items[split..]).unwrap();
             assert!(other.rows().eq(self.state.rows()), "it differs if split at {split}");
         }
+        assert_trimmed_batches_change_nothing(&self.items, &self.state);
     }
+}
+
+fn assert_trimmed_batches_change_nothing(items: &[ApplyItem], expected: &Memory) {
+    let mut state = Memory::new();
+    for item in items.chunks(1) {
+        let (mut writes, _) = apply::commit(&state, item).unwrap();
+        writes.0.retain(|write| !matches!(write, Write::Trim(trimmed) if trimmed.may_stay));
+        state.write(writes);
+    }
+    let reader = state.reader().unwrap();
+    let is_trimmed = |key: BatchKey| {
+        let log = reader.next_log(key.incarnation).unwrap();
+        log.is_some_and(|log| log.log == key.incarnation && key.last_offset < log.offsets.start)
+    };
+    let live = state.rows().filter(|(key, _)| !BatchKey::parse(key).is_ok_and(is_trimmed));
+    assert!(live.eq(expected.rows()), "it differs if trimmed batches stay");
 }
 
 pub(super) fn entry(command: &Command) -> Bytes {

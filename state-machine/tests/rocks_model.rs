@@ -179,6 +179,11 @@ fn rows_of_model(model: &Memory) -> Rows {
     rows.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
+fn delete_trimmed(store: &Store) {
+    store.expedite_reclaim();
+    store.reclaim().unwrap();
+}
+
 fn copy_files(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for file in fs::read_dir(from).unwrap() {
@@ -215,7 +220,7 @@ fn run(items: &[ApplyItem], cuts: &[(usize, Event)]) -> TestCaseResult {
                 store.checkpoint(&next).unwrap();
                 durable = Some((next, done));
             }
-            Event::Reclaim => store.reclaim().unwrap(),
+            Event::Reclaim => delete_trimmed(&store),
             Event::Restart => {
                 drop(store);
                 store = Store::open(&home, &options()).unwrap();
@@ -253,6 +258,7 @@ fn run(items: &[ApplyItem], cuts: &[(usize, Event)]) -> TestCaseResult {
         answers(&store.view().unwrap()).unwrap(),
         answers(&model.reader().unwrap()).unwrap()
     );
+    delete_trimmed(&store);
     prop_assert_eq!(rows_of_store(&store, &temp.path().join("rows")), rows_of_model(&model));
     Ok(())
 }

@@ -18,6 +18,13 @@ const SOON: Duration = Duration::from_secs(1);
 /// Pause between rounds otherwise.
 const LATER: Duration = Duration::from_secs(5);
 
+/// Trimmed batches are deleted in bulk, but at least this often.
+const TRIMMED_AT_MOST: Duration = Duration::from_secs(3600);
+
+/// They are also deleted once they amount to this part of the group's share of the free space. A compaction
+/// needs some of that space.
+const TRIMMED_PART_OF_FREE: u64 = 4;
+
 /// Below this many bytes a second, a group has time to free everything.
 const IDLE_BYTES_PER_S: u64 = 64 << 10;
 
@@ -35,6 +42,7 @@ pub async fn run(
 ) {
     let (mut applied, mut looked) = (group.vitals().applied_index, runtime::now());
     let (mut reclaimed, mut more) = (runtime::now(), false);
+    let mut expedited = runtime::now();
     loop {
         runtime::next_beat(SOON).await;
         let is_full = reserve.is_full();
@@ -60,7 +68,13 @@ pub async fn run(
         let _turn = if is_full { Some(reserve.turn.lock().await) } else { None };
         let (state, free_bytes) = (group.state().clone(), reserve.free_bytes());
         let groups = u64::from(layout.get().groups());
-        let worth = if is_idle { KEPT_IDLE } else { KEPT_BUSY };
+        let is_overdue = expedited.elapsed() >= TRIMMED_AT_MOST;
+        let is_short = state.store().trimmed_bytes() > free_bytes / groups / TRIMMED_PART_OF_FREE;
+        if is_overdue || is_short {
+            expedited = runtime::now();
+            state.store().expedite_reclaim();
+        }
+        let worth = if is_idle || is_overdue || is_short { KEPT_IDLE } else { KEPT_BUSY };
         // The groups share segments, so they all have to copy before one is free.
         let mut budget = free_bytes / 2 / groups;
         let needed = state.store().obstacles(load).copy_bytes;

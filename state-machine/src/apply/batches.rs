@@ -10,18 +10,18 @@ use bytes::Bytes;
 use super::session::Session;
 use crate::{
     keys::{self, BATCH, BatchKey},
+    level::FormatLevel,
     lost::Placeholders,
     record_times,
     table::compaction,
     types::Offset,
     values::LogMeta,
-    view::{View, ViewError},
+    view::{TrimmedBatches, View, ViewError, Write},
 };
 
-/// A trim up to this size deletes its batches one by one. The state is the same either way, but each deleted range
-/// slows RocksDB's reads until the next flush, and retention makes many small trims.
-const SMALL_TRIM_RECORDS: u64 = 64;
-const SMALL_TRIM_BYTES: u64 = 64 << 10;
+/// Stepping through this many batches, or through this many bytes of them, costs less than a search.
+const WALKED_BATCHES: usize = 64;
+pub(crate) const WALKED_BYTES: u64 = 64 << 10;
 
 /// A new start for a log.
 pub(crate) struct Trim {
@@ -29,8 +29,6 @@ pub(crate) struct Trim {
     pub start: Offset,
     /// Its batch; `None`: nothing stays.
     pub first: Option<BatchKey>,
-    /// The batches to delete, if they are few.
-    gone: Option<Vec<BatchKey>>,
 }
 
 fn missing(name: &str, offset: Offset) -> ViewError {
@@ -57,7 +55,14 @@ impl<V: View> Session<'_, V> {
         self.reshaped.entry(log.incarnation).or_insert(log.start_offset..Offset(u64::MAX))
     }
 
-    /// Adds a batch before the first one. The caller then lowers the log's start.
+    /// Deletes the trimmed batches that a store may still have. Their keys may differ from those of the batches that
+    /// take their place, and the store's own deletion relies on this write to notice that the start is lowered.
+    pub(crate) fn clear_before_start(&mut self, log: &LogMeta) {
+        let from = keys::of_incarnation(BATCH, log.incarnation);
+        self.writes.delete_range(from, keys::batches_from(log.incarnation, log.start_offset));
+    }
+
+    /// Adds a batch before the first one, after [`Self::clear_before_start`]. The caller then lowers the log's start.
     pub(crate) fn put_earlier_batch(&mut self, log: &LogMeta, key: BatchKey, stored: &[u8]) {
         let valid = self.valid_in_view(log);
         valid.start = valid.start.max(log.start_offset);
@@ -152,33 +157,35 @@ impl<V: View> Session<'_, V> {
         self.batch_at(log, offset)?.ok_or_else(|| missing(name, offset))
     }
 
-    /// The trim that removes the oldest batches as long as `expired` holds, found without a search. `expired` gets a batch
-    /// and its first record that is still there. `None`: the trim would not be small.
-    pub(crate) fn small_trim(
+    /// The trim that removes the oldest batches as long as `expired` holds. `expired` gets a batch and its first record
+    /// that is still there. `None`: so many have expired that it takes a search.
+    pub(crate) fn trim_while(
         &self,
         name: &str,
         log: &LogMeta,
         expired: impl Fn(Offset, &BatchKey) -> bool,
     ) -> Result<Option<Trim>, ViewError> {
-        let is_small = |start: Offset, bytes_before: u64| {
-            start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS
-                && bytes_before.saturating_sub(log.trimmed_bytes) <= SMALL_TRIM_BYTES
-        };
-        let (mut start, mut first, mut gone) = (log.start_offset, None, Vec::new());
+        let mut trim = Trim { start: log.start_offset, first: None };
+        let mut walked = 0;
+        let mut is_far = false;
         self.walk(log, |batch| {
-            if !is_small(start, batch.bytes_before) || !expired(start, &batch) {
-                first = Some(batch);
+            if !expired(trim.start, &batch) {
+                trim.first = Some(batch);
                 return Break(());
             }
-            start = Offset(batch.last_offset.0.saturating_add(1));
-            gone.push(batch);
-            Continue(())
+            trim.start = Offset(batch.last_offset.0.saturating_add(1));
+            walked += 1;
+            is_far = walked > WALKED_BATCHES
+                || batch.bytes_before.saturating_sub(log.trimmed_bytes) > WALKED_BYTES;
+            if is_far { Break(()) } else { Continue(()) }
         })?;
-        if first.is_none() != (start == log.next_offset) || start > log.next_offset {
-            return Err(missing(name, start));
+        if is_far {
+            return Ok(None);
         }
-        let small = is_small(start, first.map_or(log.total_bytes, |batch| batch.bytes_before));
-        Ok(small.then_some(Trim { start, first, gone: Some(gone) }))
+        if trim.first.is_none() != (trim.start == log.next_offset) || trim.start > log.next_offset {
+            return Err(missing(name, trim.start));
+        }
+        Ok(Some(trim))
     }
 
     /// The trim that makes a log begin at `start`, which is in the log or its end.
@@ -189,16 +196,8 @@ impl<V: View> Session<'_, V> {
         start: Offset,
     ) -> Result<Trim, ViewError> {
         assert!(start >= log.start_offset, "a trim never restores records");
-        if start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS {
-            match self.small_trim(name, log, |_, batch| batch.last_offset < start) {
-                Ok(Some(trim)) => return Ok(Trim { start, ..trim }),
-                Err(error) if !error.is_damage() => return Err(error),
-                // Deleting a range has the same result, and needs none of the keys in it.
-                Ok(None) | Err(_) => {}
-            }
-        }
         let first = (start < log.next_offset).then(|| self.batch(name, log, start)).transpose()?;
-        Ok(Trim { start, first, gone: None })
+        Ok(Trim { start, first })
     }
 
     /// Applies a trim. The caller stores the log.
@@ -206,7 +205,7 @@ impl<V: View> Session<'_, V> {
         &mut self,
         name: &str,
         log: &mut LogMeta,
-        Trim { start, first, gone }: &Trim,
+        Trim { start, first }: &Trim,
     ) -> Result<(), ViewError> {
         let trimmed = first.map_or(log.total_bytes, |batch| batch.bytes_before);
         if *start > log.next_offset {
@@ -221,12 +220,17 @@ impl<V: View> Session<'_, V> {
         }
         compaction::before_trim(self, log, *start)?;
         record_times::trim(self, log, *start)?;
-        let key = |offset| keys::batches_from(log.incarnation, offset);
-        match gone {
-            Some(gone) => gone.iter().for_each(|batch| self.writes.delete(batch.key())),
-            None => self.writes.delete_range(key(log.start_offset), key(*start)),
+        if *start > log.start_offset {
+            self.writes.0.push(Write::Trim(TrimmedBatches {
+                log: log.incarnation,
+                offsets: log.start_offset..*start,
+                bytes: trimmed.saturating_sub(log.trimmed_bytes),
+                kept_bytes: log.total_bytes - trimmed,
+                may_stay: self.has(FormatLevel::SERVICE),
+            }));
         }
-        (log.start_offset, log.trimmed_bytes) = (*start, trimmed);
+        log.start_offset = *start;
+        log.trimmed_bytes = trimmed;
         log.savings.trimmed_bytes = saved;
         Ok(())
     }

@@ -13,6 +13,8 @@ mod session;
 
 use bytes::Bytes;
 
+#[cfg(feature = "rocksdb")]
+pub(crate) use self::batches::WALKED_BYTES;
 pub(crate) use self::{batches::Trim, session::Session};
 use crate::{
     access,

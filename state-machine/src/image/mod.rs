@@ -357,6 +357,15 @@ impl Store {
         Ok(Vec::new())
     }
 
+    /// Always 0: this store deletes trimmed batches at once.
+    #[must_use]
+    pub fn trimmed_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Does nothing, for the same reason.
+    pub fn expedite_reclaim(&self) {}
+
     /// Does nothing: the next image doesn't contain what was deleted.
     ///
     /// # Errors

@@ -158,6 +158,7 @@ pub(super) fn prepend<V: View>(
     appended: &mut Vec<Appended>,
 ) -> Result<(), ViewError> {
     let old_start = log.start_offset;
+    session.clear_before_start(log);
     for batch in earlier {
         // The log has the batch that holds its start, unless it is empty.
         if batch.next_offset() == log.start_offset {

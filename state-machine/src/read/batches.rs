@@ -292,7 +292,7 @@ impl<V: View> Reader<V> {
         };
         let mut failed = None;
         self.view.scan(
-            &keys::batches_from(incarnation, from),
+            &self.batches_from(incarnation, from)?,
             &keys::after_incarnation(BATCH, incarnation),
             &mut |key, value| match step(key, value) {
                 Ok(flow) => flow,

@@ -142,7 +142,7 @@ impl<V: View> Reader<V> {
     /// # Errors
     /// A failure that says nothing about the data.
     pub fn damaged_keys(&self, range: &LogRange) -> Result<Option<LogRange>, ViewError> {
-        let from = keys::batches_from(range.log, range.offsets.start);
+        let from = self.batches_from(range.log, range.offsets.start)?;
         match self.view.first_key(&from, &keys::after_incarnation(BATCH, range.log)) {
             Err(error) if error.is_damage() => {
                 let offsets = range.offsets.start..self.end_of_damage(range);

@@ -41,9 +41,10 @@ impl<V: View> Reader<V> {
     /// The fingerprint of a batch, if its header can be read. A damaged blob needs an unverified view.
     pub fn fingerprint(&self, key: &BatchKey) -> Result<Option<Fingerprint>, ViewError> {
         let end = keys::after_incarnation(BATCH, key.incarnation);
+        let first = self.batches_from(key.incarnation, key.last_offset)?;
         let key = key.key();
         let mut found = None;
-        let scanned = self.view.scan(&key, &end, &mut |stored_key, row| {
+        let scanned = self.view.scan(&first.max(key.clone()), &end, &mut |stored_key, row| {
             found = Fingerprint::of(row).filter(|_| *stored_key == key[..]);
             Break(())
         });

@@ -77,7 +77,7 @@ impl<V: View> Reader<V> {
     /// The key of the batch that holds a stored record. `None`: it is damaged.
     pub fn key_at(&self, log: Incarnation, offset: Offset) -> Result<Option<BatchKey>, ViewError> {
         let end = keys::after_incarnation(BATCH, log);
-        let key = unless_damaged(self.view.first_key(&keys::batches_from(log, offset), &end))?;
+        let key = unless_damaged(self.view.first_key(&self.batches_from(log, offset)?, &end))?;
         Ok(key.flatten().and_then(|key| BatchKey::parse(&key).ok()))
     }
 

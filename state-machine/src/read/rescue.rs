@@ -67,7 +67,7 @@ impl<V: View> Reader<V> {
     }
 
     fn unchecked_rows(&self, range: &LogRange) -> Result<Vec<StoredRow>, ViewError> {
-        let from = keys::batches_from(range.log, range.offsets.start);
+        let from = self.batches_from(range.log, range.offsets.start)?;
         let last = keys::batches_from(range.log, Offset(range.offsets.end.0 - 1));
         let mut rows = Vec::new();
         let mut bytes = 0;

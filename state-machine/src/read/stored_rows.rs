@@ -7,7 +7,7 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use bytes::Bytes;
 
-use super::{LogRange, Reader, StoredBatch};
+use super::{LogRange, Reader, StoredBatch, lost::unless_damaged};
 use crate::{
     codec::Input,
     entry::{PackedHeader, PartHeader},
@@ -177,7 +177,7 @@ impl<V: View> Reader<V> {
         let mut bytes = 0;
         let mut next = range.offsets.start;
         let mut failure = None;
-        let from = keys::batches_from(range.log, next);
+        let from = self.batches_from(range.log, next)?;
         let to = keys::after_incarnation(BATCH, range.log);
         let mut add = |key: &[u8], value: &[u8]| -> Result<bool, ViewError> {
             let row = StoredRow { key: Key::from_slice(key), value: self.follow_pointer(value)? };
@@ -210,11 +210,19 @@ impl<V: View> Reader<V> {
     }
 
     /// The row of a log, also if a split has moved the log and this group has not released it yet.
-    pub(super) fn stored_log(&self, log: Incarnation) -> Result<Option<LogMeta>, ViewError> {
+    pub(crate) fn stored_log(&self, log: Incarnation) -> Result<Option<LogMeta>, ViewError> {
         let Some(name) = self.name_of(log)? else { return Ok(None) };
         let Some(row) = self.view.get(&keys::log(name.as_str()))? else { return Ok(None) };
         let meta = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?;
         Ok(Some(meta).filter(|meta| meta.incarnation == log))
+    }
+
+    /// Where a search for the batch that holds `offset` begins. The store may still have batches below the log's start,
+    /// and their segments may be gone, so no search begins there.
+    pub(super) fn batches_from(&self, log: Incarnation, offset: Offset) -> Result<Key, ViewError> {
+        // Damage in a log's row must not hide the intact batches from a repair.
+        let meta = unless_damaged(self.stored_log(log))?.flatten();
+        Ok(keys::batches_from(log, meta.map_or(offset, |meta| meta.start_offset.max(offset))))
     }
 
     /// All records of the first log with the incarnation `from` or a higher one.
@@ -274,7 +282,7 @@ impl<V: View> Reader<V> {
             return Ok(false);
         }
         let batch = row.batch(key.incarnation, key.last_offset)?;
-        let from = keys::batches_from(key.incarnation, batch.first_offset);
+        let from = self.batches_from(key.incarnation, batch.first_offset)?;
         let own = match self.view.first_key(&from, &keys::after_incarnation(BATCH, key.incarnation))
         {
             Ok(Some(own)) => BatchKey::parse(&own).map_err(ViewError::damaged("a batch's key"))?,
@@ -288,7 +296,7 @@ impl<V: View> Reader<V> {
 
     /// The sums in the key of `batch`, if this state has that key and can read it.
     pub fn stored_sums(&self, log: Incarnation, batch: &StoredBatch) -> Option<Sums> {
-        let from = keys::batches_from(log, batch.first_offset);
+        let from = self.batches_from(log, batch.first_offset).ok()?;
         let to = keys::batches_from(log, batch.next_offset());
         let key = BatchKey::parse(&self.view.first_key(&from, &to).ok()??).ok()?;
         let is_same =
@@ -299,7 +307,7 @@ impl<V: View> Reader<V> {
     /// Whether the next key, or the log's row, shows other savings up to the end of this batch.
     pub fn has_other_savings(&self, row: &StoredRow) -> Result<bool, ViewError> {
         let log = row.batch_key()?.incarnation;
-        let from = keys::batches_from(log, row.next_offset()?);
+        let from = self.batches_from(log, row.next_offset()?)?;
         let next = self.view.first_key(&from, &keys::after_incarnation(BATCH, log))?;
         let known = match (next, self.stored_log(log)?) {
             (Some(key), _) => {

@@ -131,7 +131,7 @@ pub(super) fn decide<V: View>(
     let time = (now, session.group.ages_in(&log.aging));
     let find = |offset| session.batch(name, log, offset);
     let expired = |first, batch: &BatchKey| retention.expires(log, time, first, batch);
-    let trim = match session.small_trim(name, log, expired)? {
+    let trim = match session.trim_while(name, log, expired)? {
         Some(trim) => trim,
         None => session.trim_to(name, log, retention.first_kept(log, time, find)?)?,
     };

@@ -10,6 +10,7 @@ use std::{
 
 use super::options::MIN_BLOB_BYTES;
 use crate::{
+    apply::WALKED_BYTES,
     keys::{self, Key, OF_INCARNATION_BYTES},
     view::{View, ViewError, VisitKey, Write, Writes},
 };
@@ -32,6 +33,8 @@ struct Front {
     keys: VecDeque<Key>,
     /// There are no further ones.
     complete: bool,
+    /// How many keys the log's last trim has passed.
+    last_trim: usize,
 }
 
 /// The store keeps these true by passing every write to [`Self::follow`].
@@ -39,10 +42,10 @@ struct Front {
 pub(super) struct Fronts(BTreeMap<Prefix, Front>);
 
 impl Fronts {
-    /// Whether the key after the first one is known, or that there is none.
-    pub(super) fn knows_two(&self, from: &Key) -> bool {
+    /// Whether the known keys are enough for a trim as large as the last one.
+    pub(super) fn knows_next_trim(&self, from: &Key) -> bool {
         let front = from.first_chunk().and_then(|prefix| self.0.get(prefix));
-        front.is_some_and(|front| front.complete || front.keys.len() >= 2)
+        front.is_some_and(|front| front.complete || front.keys.len() > front.last_trim.max(1))
     }
 
     /// [`View::front`] of `store`.
@@ -63,7 +66,8 @@ impl Fronts {
             let evicted = others.next().expect("the map is full");
             self.0.remove(&evicted);
         }
-        let unknown = || Front { from: from.clone(), keys: VecDeque::new(), complete: false };
+        let unknown =
+            || Front { from: from.clone(), keys: VecDeque::new(), complete: false, last_trim: 0 };
         let front = self.0.entry(*prefix).or_insert_with(unknown);
         if *from < front.from {
             *front = unknown();
@@ -82,6 +86,14 @@ impl Fronts {
             match write {
                 Write::Put(key, _) => self.of(key).into_iter().for_each(|front| front.put(key)),
                 Write::Delete(key) => self.of(key).into_iter().for_each(|front| front.delete(key)),
+                // A trim of this size takes a search, which doesn't use the front.
+                Write::Trim(trimmed) if trimmed.bytes > WALKED_BYTES => {
+                    self.0.remove(&keys::of_incarnation(keys::BATCH, trimmed.log)[..]);
+                }
+                Write::Trim(trimmed) => {
+                    let (_, start) = trimmed.keys();
+                    self.of(&start).into_iter().for_each(|front| front.trim(&start));
+                }
                 Write::DeleteRange(from, to) => {
                     let first = from.first_chunk().copied().unwrap_or_default();
                     let touched = self.0.range(first..).map(|(prefix, _)| *prefix);
@@ -118,6 +130,14 @@ impl Front {
         if ahead.is_some() { Ok(()) } else { read }
     }
 
+    /// Forgets the keys below `start`, which the store may delete without telling the fronts.
+    fn trim(&mut self, start: &Key) {
+        self.last_trim = self.keys.partition_point(|key| key < start);
+        self.keys.drain(..self.last_trim);
+        self.keys.shrink_to(AHEAD + 2);
+        self.from.clone_from(start);
+    }
+
     fn delete(&mut self, key: &Key) {
         self.keys.retain(|kept| kept != key);
         self.keys.shrink_to(AHEAD + 2);
@@ -138,7 +158,10 @@ impl Front {
 
 #[cfg(test)]
 mod tests {
-    use std::{cell::Cell, ops::ControlFlow};
+    use std::{
+        cell::Cell,
+        ops::{ControlFlow, Range},
+    };
 
     use bytes::Bytes;
     use proptest::prelude::*;
@@ -147,7 +170,7 @@ mod tests {
     use crate::{
         memory::Memory,
         types::{Incarnation, Offset},
-        view::Visit,
+        view::{TrimmedBatches, Visit},
     };
 
     /// A store that counts its scans, and fails after so many rows of one.
@@ -177,6 +200,16 @@ mod tests {
         keys::batches_from(Incarnation(log), Offset(offset))
     }
 
+    fn trim(log: u64, offsets: Range<u64>) -> Write {
+        Write::Trim(TrimmedBatches {
+            log: Incarnation(log),
+            offsets: Offset(offsets.start)..Offset(offsets.end),
+            bytes: 0,
+            kept_bytes: 0,
+            may_stay: true,
+        })
+    }
+
     fn a_key() -> impl Strategy<Value = Key> {
         (0..2_u64, prop_oneof![0..4_u64, 0..40_u64]).prop_map(|(log, offset)| key(log, offset))
     }
@@ -190,6 +223,7 @@ mod tests {
         prop_oneof![
             40 => (a_key(), bytes).prop_map(|(key, n)| Write::Put(key, vec![7; n].into())),
             8 => a_key().prop_map(Write::Delete),
+            2 => (0..2_u64, 1..40_u64).prop_map(|(log, start)| trim(log, 0..start)),
             1 => (bound(), bound()).prop_map(|(a, b)| Write::DeleteRange(a.clone().min(b.clone()), a.max(b))),
         ]
     }
@@ -233,11 +267,23 @@ mod tests {
                 fronts.visit(&view, &key(1, first), &mut take(&mut found, 2)).unwrap();
                 assert_eq!(found, [key(1, first), key(1, first + 1)]);
                 let new = Write::Put(key(1, first + batches + 1), Bytes::new());
-                let writes = Writes(vec![Write::Delete(key(1, first)), new]);
+                let writes = Writes(vec![trim(1, first..first + 1), new]);
                 fronts.follow(&writes);
                 store.write(writes);
             }
             assert_eq!(scans.get(), seeks, "with {batches} batches");
+        }
+    }
+
+    #[test]
+    fn a_trim_like_the_last_one_is_known_only_if_all_its_keys_are() {
+        for (trimmed, is_known) in [(AHEAD, true), (AHEAD + 1, false)] {
+            let mut fronts = Fronts::default();
+            let mut store = Memory::new();
+            store.write(Writes((0..99).map(|n| Write::Put(key(1, n), Bytes::new())).collect()));
+            fronts.visit(&store, &key(1, 0), &mut take(&mut Vec::new(), trimmed + 1)).unwrap();
+            fronts.follow(&Writes(vec![trim(1, 0..trimmed as u64)]));
+            assert_eq!(fronts.knows_next_trim(&key(1, 0)), is_known);
         }
     }
 

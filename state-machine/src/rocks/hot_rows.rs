@@ -37,6 +37,7 @@ impl HotRows {
             match write {
                 Write::Put(key, _) | Write::Delete(key) if !is_kept(key) => {}
                 Write::DeleteRange(from, to) if is_batch(from) && is_batch(to) => {}
+                Write::Trim(_) => {}
                 Write::Put(key, row) => self.keep(key, Some(row)),
                 Write::Delete(key) => drop(self.0.remove(key)),
                 Write::DeleteRange(..) => self.0.clear(),

@@ -9,6 +9,7 @@ mod deferred;
 mod error;
 mod files;
 mod fronts;
+mod garbage;
 mod hot_rows;
 mod open;
 mod options;
@@ -36,8 +37,8 @@ use self::{
     deferred::Deferred,
     files::KnownFiles,
     fronts::Fronts,
+    garbage::Garbage,
     hot_rows::HotRows,
-    reclaim::Ranges,
     replaced_rows::ReplacedRows,
     segments::{OpenSpans, Segments},
     view::{Cached, ForApply, Live, MetDamage},
@@ -80,8 +81,8 @@ pub struct Store {
     fronts: Mutex<Fronts>,
     /// How far the state is. Apply moves this after its write, and flush at its end.
     points: Mutex<Points>,
-    /// Deleted ranges whose space is not free yet.
-    deleted: Mutex<Ranges>,
+    /// Locked after the writer, and never during a disk operation.
+    garbage: Mutex<Garbage>,
     replaced_rows: ReplacedRows,
     /// Whether `options::small_compactions` are in force.
     has_small_compactions: AtomicBool,
@@ -104,8 +105,6 @@ pub struct Store {
 /// State that only apply uses.
 #[derive(Default)]
 struct Writer {
-    /// Range deletions since apply last flushed the memtable. It holds at most as many.
-    range_deletions: u32,
     hot_rows: HotRows,
     spans: OpenSpans,
 }
@@ -151,7 +150,7 @@ impl Store {
             fronts: Mutex::default(),
             // There is no WAL: all that a store has when it is opened was flushed.
             points: Mutex::new(Points { applied, durable: applied }),
-            deleted: Mutex::default(),
+            garbage: Mutex::default(),
             replaced_rows: ReplacedRows::new(),
             has_small_compactions: AtomicBool::new(false),
             collecting: Mutex::default(),
@@ -270,14 +269,7 @@ impl Store {
             self.points.lock().applied = Some(last.at);
         }
         then(&writes, &outcomes);
-        writer.range_deletions += self.note_deleted(&writes);
-        if writer.range_deletions >= options::RANGE_DELETIONS {
-            // The entries are applied, whatever comes of this. After a failure, RocksDB refuses the next
-            // write with the same error.
-            if self.flush_memtable(false).is_ok() {
-                writer.range_deletions = 0;
-            }
-        }
+        self.note_garbage(&writes);
         Ok(outcomes)
     }
 
@@ -303,41 +295,40 @@ impl Store {
                 Write::Put(key, value) => batch.put(key, value),
                 Write::Delete(key) => batch.delete(key),
                 Write::DeleteRange(from, to) => batch.delete_range(from, to),
+                Write::Trim(trimmed) if trimmed.may_stay => {}
+                Write::Trim(trimmed) => {
+                    let (from, to) = trimmed.keys();
+                    batch.delete_range(from, to);
+                }
             }
         }
         self.db.write_opt(batch, &self.unlogged).map_err(error::rocks(&self.dir))
     }
 
-    /// Remembers deletions for [`Self::reclaim`], and returns the number of ranges among them.
-    fn note_deleted(&self, writes: &Writes) -> u32 {
-        let mut count = 0;
+    /// Tells the code that frees space what `writes` have left to it. The caller holds the writer.
+    fn note_garbage(&self, writes: &Writes) {
         for write in &writes.0 {
-            if let Write::DeleteRange(from, to) = write {
-                self.deleted.lock().add(from, to);
-                self.segments.lock().trimmed = true;
-                count += 1;
-            } else if let Write::Delete(key) = write
-                && key.first() == Some(&keys::BATCH)
-            {
-                let batch =
-                    keys::BatchKey::parse(key).expect("apply deletes only keys that it has parsed");
-                self.deleted.lock().add_batch(batch);
-                self.segments.lock().trimmed = true;
-            } else if let Write::Delete(key) = write
-                && matches!(key.first(), Some(&(keys::ROW_BY_OFFSET | keys::REPLACED_ROW)))
-            {
-                self.replaced_rows.add();
+            match write {
+                Write::Trim(_) | Write::DeleteRange(..) => {
+                    self.garbage.lock().follow(write);
+                    self.segments.lock().trimmed = true;
+                }
+                Write::Delete(key)
+                    if matches!(key.first(), Some(&(keys::ROW_BY_OFFSET | keys::REPLACED_ROW))) =>
+                {
+                    self.replaced_rows.add();
+                }
+                Write::Put(..) | Write::Delete(_) => {}
             }
         }
-        count
     }
 
-    /// Whether apply can probably remove the oldest batch of this log without a read. Never waits.
+    /// Whether apply can probably find the next start of this log without a read. Never waits.
     #[must_use]
     pub fn knows_oldest(&self, log: Incarnation) -> bool {
         // Apply may hold the lock while it reads from the disk.
         let knows = |fronts: MutexGuard<'_, Fronts>| {
-            fronts.knows_two(&keys::of_incarnation(keys::BATCH, log))
+            fronts.knows_next_trim(&keys::of_incarnation(keys::BATCH, log))
         };
         self.fronts.try_lock().is_some_and(knows)
     }
@@ -471,6 +462,7 @@ fn batch_bytes(writes: &Writes, has_pointers: bool) -> usize {
         Write::Put(key, value) => key.len() + value.len(),
         Write::Delete(key) => key.len(),
         Write::DeleteRange(from, to) => from.len() + to.len(),
+        Write::Trim(_) => 0,
     };
     writes.0.iter().map(|write| bytes(write) + WRITE_OVERHEAD_BYTES).sum()
 }

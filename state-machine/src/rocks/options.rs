@@ -80,9 +80,9 @@ const WRITE_BACK_BYTES: u64 = 1 << 20;
 /// nothing, and costs more calls.
 const WRITE_BYTES: u64 = 256 << 10;
 
-/// Range deletions after which a memtable is flushed. With each new one, the next read has to sort
+/// Range deletions at which a memtable is full. With each new one, the next read has to sort
 /// all of the memtable's again; in a table they are sorted once.
-pub(super) const RANGE_DELETIONS: u32 = 64;
+const RANGE_DELETIONS: u32 = 512;
 
 /// Options of all writes: no WAL.
 pub(super) fn unlogged() -> WriteOptions {
@@ -183,10 +183,12 @@ impl StoreOptions {
         table.set_format_version(6);
 
         // RocksDB would allocate megabytes ahead for each file. On a nearly full disk that takes the last
-        // blocks, and its next small write fails. The library has no setter for this option.
+        // blocks, and its next small write fails. The library has no setter for either option.
+        let unlisted =
+            format!("allow_fallocate=false;memtable_max_range_deletions={RANGE_DELETIONS}");
         let mut options = Options::default()
-            .get_options_from_string("allow_fallocate=false")
-            .expect("RocksDB knows this option");
+            .get_options_from_string(&unlisted)
+            .expect("RocksDB knows these options");
         // Only `open` creates a store. A missing file must not.
         options.create_if_missing(false);
         options.set_block_based_table_factory(&table);

@@ -1,172 +1,169 @@
-//! Deleted ranges whose space is not free yet.
+//! Deletes trimmed batches in bulk, and finds the ranges of keys that are worth a compaction (docs/adr/0043).
+//!
+//! A trim only moves the start in its log's row. Deleting the batches below that start is safe for three reasons:
+//! - The start is read from RocksDB itself, which flushes writes in their order. So a crash can't leave the deletion
+//!   with an earlier start.
+//! - A view is a snapshot of RocksDB, and doesn't see the deletion.
+//! - Apply deletes a range of a log's batches before it stores any below the start. The deletion is written between two
+//!   applies, and skips the logs for which that has happened since their starts were read.
 
-use std::{
-    collections::BTreeMap,
-    ops::ControlFlow::{Break, Continue},
-};
+use std::ops::ControlFlow::{Break, Continue};
 
+use rocksdb::WriteBatch;
+
+use super::{Store, StoreError, error, garbage::Round, view::Live};
 use crate::{
-    keys::{self, BATCH, BatchKey, Key, OF_TABLE, ROW, SUCCESSOR},
+    keys::{self, BATCH, Key, OF_TABLE},
+    read::Reader,
+    store::Load,
     types::{Incarnation, Offset},
     values::LogMeta,
     view::{View, ViewError},
 };
 
-/// Most ranges remembered. Adjacent ranges become one, so this many logs can be trimmed between two
-/// reclaims. Further ones are found by [`unused`].
-const MAX_RANGES: usize = 1024;
-
-/// Batches of a log that were deleted one by one are worth a compaction from this size on.
-const WORTH_BYTES: u64 = 256 << 10;
-
-/// Most logs for which such batches are added up.
-const MAX_LOGS: usize = 16 * 1024;
-
-#[derive(Debug, Default)]
-pub(super) struct Ranges {
-    /// Disjoint: from (inclusive) to (exclusive).
-    ranges: BTreeMap<Key, Key>,
-    /// The oldest and the newest deleted batch of each log that are in no range yet.
-    few: BTreeMap<Incarnation, (BatchKey, BatchKey)>,
-    /// No deletion is missing here. Not so after a start.
-    complete: bool,
+/// What a log's row says about the keys that it uses.
+struct Log {
+    incarnation: Incarnation,
+    start: Offset,
+    is_table: bool,
 }
 
-/// All ranges of batches and of tables' rows that hold nothing live, and may have held something.
-pub(super) fn unused(view: &impl View) -> Result<Vec<(Key, Key)>, ViewError> {
-    let (mut logs, mut damaged) = (Vec::new(), None);
-    view.scan(&[keys::LOG], &[keys::LOG + 1], &mut |_, row| match LogMeta::decode(row) {
-        Ok(log) => {
-            logs.push((log.incarnation, log.start_offset, log.table.is_some()));
-            Continue(())
+impl Log {
+    fn of(meta: &LogMeta) -> Self {
+        Self {
+            incarnation: meta.incarnation,
+            start: meta.start_offset,
+            is_table: meta.table.is_some(),
         }
-        Err(why) => {
-            damaged = Some(ViewError::corrupt("the row of a log", why.to_string()));
-            Break(())
-        }
+    }
+
+    /// A batch has its last offset in its key, so the one that holds the start is not in this range.
+    fn trimmed(&self) -> (Key, Key) {
+        let from = keys::of_incarnation(BATCH, self.incarnation);
+        (from, keys::batches_from(self.incarnation, self.start))
+    }
+}
+
+/// The deletions and compactions of a round.
+pub(super) struct Plan {
+    /// The logs that have batches below their starts.
+    trimmed: Vec<Log>,
+    ranges: Vec<(Key, Key)>,
+}
+
+impl Plan {
+    fn new(view: &impl View, round: Round) -> Result<Self, ViewError> {
+        let mut logs =
+            if round.has_all_logs { all_logs(view)? } else { logs(view, &round.trimmed)? };
+        let mut ranges = if round.has_all_logs {
+            unused(&logs)
+        } else {
+            logs.iter().map(Log::trimmed).collect()
+        };
+        let whole = |prefix: Key| (prefix.clone(), keys::after_incarnation_of(&prefix));
+        ranges.extend(round.rewritten.into_iter().map(whole));
+        logs.retain(|log| {
+            let (from, to) = log.trimmed();
+            // Keys that can't be read have to be deleted too.
+            log.start > Offset(0) && view.first_key(&from, &to) != Ok(None)
+        });
+        Ok(Self { trimmed: logs, ranges })
+    }
+}
+
+/// The logs among these that still exist.
+fn logs(view: &impl View, incarnations: &[Incarnation]) -> Result<Vec<Log>, ViewError> {
+    let reader = Reader::new(view)?;
+    let mut logs = Vec::new();
+    for incarnation in incarnations {
+        logs.extend(reader.stored_log(*incarnation)?.as_ref().map(Log::of));
+    }
+    Ok(logs)
+}
+
+/// Sorted by incarnation.
+fn all_logs(view: &impl View) -> Result<Vec<Log>, ViewError> {
+    let mut logs = Vec::new();
+    let mut decoded = Ok(());
+    view.scan(&[keys::LOG], &[keys::LOG + 1], &mut |_, row| {
+        decoded = LogMeta::decode(row).map(|meta| logs.push(Log::of(&meta)));
+        if decoded.is_ok() { Continue(()) } else { Break(()) }
     })?;
-    damaged.map_or(Ok(()), Err)?;
-    logs.sort_unstable();
-    let (mut ranges, mut from) = (Vec::new(), Key::from_slice(&[BATCH]));
-    for &(log, start, _) in &logs {
-        if start > Offset(0) || from != keys::of_incarnation(BATCH, log) {
-            ranges.push((from, keys::batches_from(log, start)));
+    decoded.map_err(ViewError::damaged("the row of a log"))?;
+    logs.sort_unstable_by_key(|log| log.incarnation);
+    Ok(logs)
+}
+
+/// All ranges of batches and of tables' rows that hold nothing live, and may have held something. They are only
+/// compacted, never deleted: a new log may have its keys in one by then.
+fn unused(all_logs: &[Log]) -> Vec<(Key, Key)> {
+    let mut ranges = Vec::new();
+    let mut from = Key::from_slice(&[BATCH]);
+    for log in all_logs {
+        let (first, start) = log.trimmed();
+        if log.start > Offset(0) || from != first {
+            ranges.push((from, start));
         }
-        from = keys::after_incarnation(BATCH, log);
+        from = keys::after_incarnation(BATCH, log.incarnation);
     }
     ranges.push((from, Key::from_slice(&[BATCH + 1])));
     for table in OF_TABLE {
         let mut from = Key::from_slice(&[table]);
-        for &(log, ..) in logs.iter().filter(|(.., is_table)| *is_table) {
-            ranges.push((from, keys::of_incarnation(table, log)));
-            from = keys::after_incarnation(table, log);
+        for log in all_logs.iter().filter(|log| log.is_table) {
+            ranges.push((from, keys::of_incarnation(table, log.incarnation)));
+            from = keys::after_incarnation(table, log.incarnation);
         }
         ranges.push((from, Key::from_slice(&[table + 1])));
     }
-    Ok(ranges)
+    ranges
 }
 
-impl Ranges {
-    /// Remembers a deleted batch. All earlier ones of its log are deleted too.
-    pub(super) fn add_batch(&mut self, batch: BatchKey) {
-        if self.few.len() == MAX_LOGS {
-            self.few.clear();
-            self.complete = false;
+impl Store {
+    /// The plain bytes of the batches that were trimmed since the last bulk deletion. Reads nothing.
+    #[must_use]
+    pub fn trimmed_bytes(&self) -> u64 {
+        self.garbage.lock().trimmed_bytes()
+    }
+
+    /// Makes the next [`Self::reclaim`] or [`Self::reclaim_all`] delete all trimmed batches, however few they are.
+    pub fn expedite_reclaim(&self) {
+        self.garbage.lock().expedite();
+    }
+
+    /// Deletes the trimmed batches if that is due, and returns the ranges to compact. The caller holds `collecting`.
+    pub(super) fn delete_garbage(&self, load: Load) -> Result<Vec<(Key, Key)>, StoreError> {
+        let deleted = self.plan_round(load).and_then(|plan| self.delete_trimmed(plan));
+        deleted.inspect_err(|_| self.garbage.lock().lost())
+    }
+
+    /// Reads without the writer's lock, because apply must not wait for the disk.
+    pub(super) fn plan_round(&self, load: Load) -> Result<Plan, StoreError> {
+        let file_bytes = self.approximate_disk_bytes();
+        let round = self.garbage.lock().take(load, file_bytes);
+        Plan::new(&Live(&self.db), round).map_err(error::view(&self.dir))
+    }
+
+    pub(super) fn delete_trimmed(&self, plan: Plan) -> Result<Vec<(Key, Key)>, StoreError> {
+        if plan.trimmed.is_empty() {
+            return Ok(plan.ranges);
         }
-        let (oldest, newest) = self.few.entry(batch.incarnation).or_insert((batch, batch));
-        *newest = batch;
-        if batch.bytes_before.saturating_sub(oldest.bytes_before) >= WORTH_BYTES {
-            let from = std::mem::replace(oldest, batch);
-            self.add(&from.key(), &batch.key());
+        // Apply must not wait for a write that stalls. On a full disk this fails instead.
+        if self.may_stall() {
+            self.flush()?;
         }
-    }
-
-    /// Remembers a deleted range, merged with those that it touches. Ignores all but batches and
-    /// tables' rows: the rest is small.
-    pub(super) fn add(&mut self, from: &Key, to: &Key) {
-        if !matches!(from.first(), Some(&(BATCH | ROW..=SUCCESSOR))) || from >= to {
-            return;
+        let _writer = self.writer.lock();
+        let mut batch = WriteBatch::default();
+        let mut garbage = self.garbage.lock();
+        for log in &plan.trimmed {
+            if garbage.was_rewritten(log.incarnation) {
+                garbage.postpone(log.incarnation);
+            } else {
+                let (from, to) = log.trimmed();
+                batch.delete_range(from, to);
+            }
         }
-        let (mut from, mut to) = (from.clone(), to.clone());
-        while let Some((start, end)) =
-            self.ranges.range(..=to.clone()).next_back().filter(|(_, end)| **end >= from)
-        {
-            let start = start.clone();
-            to = to.max(end.clone());
-            self.ranges.remove(&start);
-            from = from.min(start);
-        }
-        if self.ranges.len() < MAX_RANGES {
-            self.ranges.insert(from, to);
-        } else {
-            self.complete = false;
-        }
-    }
-
-    /// Ranges were taken, and their space may not be free.
-    pub(super) fn lost(&mut self) {
-        self.complete = false;
-    }
-
-    /// Removes and returns everything, however small; `None` if some deletions are not known.
-    pub(super) fn take_all(&mut self) -> Option<Vec<(Key, Key)>> {
-        let all = std::mem::replace(self, Self { complete: true, ..Self::default() });
-        let few = all.few.into_values().map(|(oldest, newest)| (oldest.key(), newest.key()));
-        all.complete.then(|| all.ranges.into_iter().chain(few).collect())
-    }
-
-    /// Removes and returns all ranges.
-    pub(super) fn take(&mut self) -> impl Iterator<Item = (Key, Key)> + use<> {
-        std::mem::take(&mut self.ranges).into_iter()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::TimestampMs;
-
-    fn key(offset: u64) -> Key {
-        keys::batches_from(Incarnation(1), Offset(offset))
-    }
-
-    #[test]
-    fn ranges_that_touch_are_one() {
-        let mut ranges = Ranges::default();
-        for (from, to) in [(0, 10), (20, 30), (40, 50), (10, 15), (60, 70), (25, 45), (5, 5)] {
-            ranges.add(&key(from), &key(to));
-        }
-        // Not a table of batches, so not worth a compaction.
-        ranges.add(&keys::mark(crate::types::LogIndex(0)), &keys::mark(crate::types::LogIndex(9)));
-        let all: Vec<_> = ranges.take().collect();
-        assert_eq!(all, [(key(0), key(15)), (key(20), key(50)), (key(60), key(70))]);
-        assert_eq!(ranges.take().count(), 0);
-    }
-
-    #[test]
-    fn single_batches_become_a_range_when_they_add_up() {
-        let batch = |n| BatchKey {
-            incarnation: Incarnation(1),
-            last_offset: Offset(n),
-            timestamp: TimestampMs(0),
-            bytes_before: n * WORTH_BYTES / 4,
-            saved_before: 0,
-        };
-        let mut ranges = Ranges::default();
-        (0..4).for_each(|n| ranges.add_batch(batch(n)));
-        assert_eq!(ranges.take().count(), 0);
-        (4..10).for_each(|n| ranges.add_batch(batch(n)));
-        assert_eq!(ranges.take().collect::<Vec<_>>(), [(batch(0).key(), batch(8).key())]);
-    }
-
-    #[test]
-    fn their_number_is_bounded() {
-        let mut ranges = Ranges::default();
-        assert_eq!([ranges.take_all(), ranges.take_all()], [None, Some(Vec::new())]);
-        for i in 0..2 * MAX_RANGES as u64 {
-            ranges.add(&key(3 * i), &key(3 * i + 1));
-        }
-        assert_eq!(ranges.take().count(), MAX_RANGES);
-        assert_eq!(ranges.take_all(), None, "the others have to be looked for");
+        drop(garbage);
+        self.db.write_opt(batch, &self.unlogged).map_err(error::rocks(&self.dir))?;
+        Ok(plan.ranges)
     }
 }

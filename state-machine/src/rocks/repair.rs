@@ -38,7 +38,7 @@ impl Store {
         }
         self.db.put_opt(&row.key, &row.value, &self.unlogged).map_err(error::rocks(&self.dir))?;
         // A compaction drops the damaged version, on which the collection of blobs would fail.
-        self.deleted.lock().add(&row.key, &Key::from_vec(row.next_key()));
+        self.garbage.lock().add_rewritten(&row.key);
         Ok(())
     }
 

@@ -10,20 +10,19 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
 use super::{
     Store, StoreError, error,
+    garbage::LITTLE,
     options::{self, Settings},
-    reclaim,
-    view::Live,
 };
-use crate::keys::{BATCH, Key, ROW};
+use crate::{
+    keys::{BATCH, Key, ROW},
+    store::Load,
+};
 
 /// Live batches are copied if that frees at least this part of the files: a sixteenth.
 const WORTH_COPYING: u64 = 16;
 
 /// The same on a full disk, and once the copying has begun.
 const WORTH_COPYING_NOW: u64 = 64;
-
-/// Less garbage than this stays, bytes.
-const LITTLE: u64 = 1 << 20;
 
 /// Most bytes of blob files that one step copies.
 const STEP_BYTES: u64 = 4 << 30;
@@ -51,11 +50,17 @@ impl Store {
         }
         let mut collecting = self.collecting.lock();
         self.use_small_compactions(false)?;
-        let ranges = self.deleted.lock().take();
-        self.compact(ranges)?;
-        let (garbage, total) = self.blob_bytes()?;
         let on = *collecting == Collecting::ByItself;
+        if on {
+            // RocksDB takes trimmed batches for live, and would copy them.
+            self.expedite_reclaim();
+        }
+        self.compact(self.delete_garbage(Load::Busy)?)?;
+        let (garbage, total) = self.blob_bytes()?;
         if options::wants_blob_gc(on, garbage, total) != on {
+            if !on {
+                self.compact_all_trimmed()?;
+            }
             self.set(&options::blob_gc(!on))?;
             *collecting = if on { Collecting::Nothing } else { Collecting::ByItself };
         }
@@ -77,13 +82,11 @@ impl Store {
             self.set(&options::blob_gc(false))?;
             *collecting = Collecting::Nothing;
         }
-        let known = self.deleted.lock().take_all();
-        let ranges = known.map_or_else(|| reclaim::unused(&Live(&self.db)), Ok);
-        let ranges = ranges.map_err(error::view(&self.dir))?;
         let tables = self.number("rocksdb.live-sst-files-size")?;
+        let ranges = self.delete_garbage(if is_full { Load::DiskFull } else { Load::Idle })?;
         let is_tight = tables > free_bytes / 2;
         if self.replaced_rows.is_due(tables, is_full) || !ranges.is_empty() {
-            self.use_small_compactions(is_tight).inspect_err(|_| self.deleted.lock().lost())?;
+            self.use_small_compactions(is_tight).inspect_err(|_| self.garbage.lock().lost())?;
             self.compact(ranges)?;
             if self.compact_rows((free_bytes / 4).min(STEP_BYTES))? {
                 return Ok(true);
@@ -99,6 +102,7 @@ impl Store {
         if garbage < LITTLE.max((blobs + tables) / part) || tables > free_bytes / 2 {
             return Ok(false);
         }
+        self.compact_all_trimmed()?;
         // Each level that a compaction passes may copy as much.
         let share = self.oldest_blob_files((free_bytes / 4).min(STEP_BYTES))?;
         *collecting = Collecting::InSteps;
@@ -112,6 +116,12 @@ impl Store {
             self.check_writable()
         })?;
         Ok(true)
+    }
+
+    /// Precedes the copying of blobs. A trimmed one is not worth copying, and the copy would fail if it is damaged.
+    fn compact_all_trimmed(&self) -> Result<(), StoreError> {
+        self.expedite_reclaim();
+        self.compact(self.delete_garbage(Load::Busy)?)
     }
 
     fn use_small_compactions(&self, on: bool) -> Result<(), StoreError> {
@@ -133,7 +143,7 @@ impl Store {
             // A compaction that fails stops writes, and reports nothing else.
             self.check_writable()
         });
-        compacted.inspect_err(|_| self.deleted.lock().lost())
+        compacted.inspect_err(|_| self.garbage.lock().lost())
     }
 
     /// The share of the blob files, oldest first, that has at most so many bytes. At least one file.
@@ -180,7 +190,7 @@ impl Store {
         work: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let done =
-            self.set(&of(true)).inspect_err(|_| self.deleted.lock().lost()).and_then(|()| work());
+            self.set(&of(true)).inspect_err(|_| self.garbage.lock().lost()).and_then(|()| work());
         done.and(self.set(&of(false)))
     }
 }

@@ -42,10 +42,14 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// An ordinary log, a table, or a compacted topic.
 fn site(kind: u8) -> Site {
+    site_at(FormatLevel::SAFEGUARDS, kind)
+}
+
+fn site_at(level: FormatLevel, kind: u8) -> Site {
     if kind == 2 {
-        return Site::topic(FormatLevel::SAFEGUARDS, true);
+        return Site::topic(level, true);
     }
-    let mut site = Site::empty(FormatLevel::SAFEGUARDS);
+    let mut site = Site::empty(level);
     let limits = Limits { keep_deletions_ms: KEEP_MS, ..Limits::default() };
     site.ok(CreateLog { table: (kind == 1).then_some(limits), ..mirrors::create_log() });
     site
@@ -138,8 +142,9 @@ proptest! {
     #[test]
     fn a_copy_that_is_cut_at_its_fork_equals_its_new_source(
         kind in 0..3_u8, common in steps(), lost in steps(), won in steps(), later in steps(),
+        level in prop::sample::select(&[FormatLevel::SAFEGUARDS, FormatLevel::SERVICE][..]),
     ) {
-        let [mut old, mut new] = [kind; 2].map(site);
+        let [mut old, mut new] = [kind; 2].map(|kind| site_at(level, kind));
         old.group.most_splits = 6;
         play(&mut old, &common, b"common");
         play(&mut new, &common, b"common");

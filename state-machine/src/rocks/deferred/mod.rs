@@ -7,7 +7,7 @@
 //!   RocksDB always has the complete state of some applied point, as recovery from the Raft log requires.
 //! - Apply and all views read the deferred rows over those of RocksDB ([`Overlaid`]).
 //! - Rows that a view holds never change. Apply writes them out instead, and starts a new collection.
-//! - Deletions and pointers into segments are never deferred, so the code that frees space can read RocksDB alone.
+//! - Trims, deletions and pointers into segments are never deferred, so the code that frees space can read RocksDB alone.
 
 mod overlaid;
 #[cfg(test)]

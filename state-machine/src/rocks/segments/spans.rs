@@ -217,13 +217,14 @@ pub(super) struct Row {
     pub header: Vec<u8>,
 }
 
-/// The rows that point into a segment.
+/// The rows of live batches that point into a segment.
 pub(super) fn rows_in(view: &impl View, segment: u64) -> Result<Vec<Row>, ViewError> {
     let mut rows = Vec::new();
     try_scan(view, range([segment]), |key, row| {
         let span = Span::decode(key, row).map_err(ViewError::damaged("a span's row"))?;
+        let Some((start, _)) = start_of(view, span.log)? else { return Ok(()) };
         let from = |offset| keys::batches_from(span.log, offset);
-        let batches = (from(span.first), from(Offset(span.last.0.saturating_add(1))));
+        let batches = (from(span.first.max(start)), from(Offset(span.last.0.saturating_add(1))));
         try_scan(view, batches, |key, row| {
             let (pointer, header) =
                 Pointer::split(row).map_err(ViewError::damaged("a batch's row"))?;

@@ -159,7 +159,7 @@ impl Store {
             #[cfg(test)]
             reached(Point::Read);
             let _writer = self.writer.lock();
-            // A batch that was trimmed or given up meanwhile must not come back.
+            // A batch that was deleted or given up meanwhile must not come back.
             if is_live()? {
                 #[cfg(test)]
                 reached(Point::Write);

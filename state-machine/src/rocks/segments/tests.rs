@@ -3,6 +3,7 @@
 pub(super) mod copying;
 mod cuts;
 mod packed;
+mod trims;
 
 use std::{
     fs::{self, File},
@@ -178,6 +179,10 @@ fn create(log: &str) -> Command {
     .into()
 }
 
+fn raise(level: FormatLevel) -> Command {
+    RaiseLevel { level, version: level.version().unwrap().to_owned() }.into()
+}
+
 fn delete(log: &str) -> Command {
     DeleteLog { name: name(log), incarnation: None }.into()
 }
@@ -208,8 +213,7 @@ fn a_log_that_a_split_has_released_keeps_no_segment() {
     let mut group = node.group("state");
     node.fill(&mut group, "ab");
     node.roll();
-    let raise = RaiseLevel { level: FormatLevel::SPLITS, version: "0.8.0".to_owned() };
-    node.run(&mut group, &[raise.into()]);
+    node.run(&mut group, &[raise(FormatLevel::SPLITS)]);
     for step in [
         SplitStep::Announce { force: true, heir: 1 },
         SplitStep::Divide(LogIndex(group.index + 1)),
@@ -372,8 +376,11 @@ enum Step {
     /// Keeps this many records.
     Trim(&'static str, u64),
     Recreate(&'static str),
+    /// To the level at which trimmed batches stay.
+    Raise,
     Roll,
     Reclaim,
+    DeleteTrimmed,
     ReclaimAll,
     /// Takes a view, and releases the previous one.
     View,
@@ -388,7 +395,9 @@ fn a_step() -> impl Strategy<Value = Step> {
         10 => prop::collection::vec((log(), bytes), 1..4).prop_map(Step::Append),
         3 => (log(), 0..4_u64).prop_map(|(log, kept)| Step::Trim(log, kept)),
         1 => log().prop_map(Step::Recreate),
+        2 => Just(Step::Raise),
         1 => Just(Step::Roll),
+        2 => Just(Step::DeleteTrimmed),
         3 => Just(Step::Reclaim),
         2 => Just(Step::ReclaimAll),
         1 => Just(Step::View),
@@ -434,6 +443,11 @@ proptest! {
                     commands.push(trim(log, end.0.saturating_sub(kept)));
                 }
                 Step::Recreate(log) => commands.extend([delete(log), create(log)]),
+                Step::Raise => commands.push(raise(FormatLevel::SERVICE)),
+                Step::DeleteTrimmed => {
+                    group.store.expedite_reclaim();
+                    group.store.reclaim().unwrap();
+                }
                 Step::Roll => node.roll(),
                 Step::Reclaim => group.reclaim(),
                 Step::ReclaimAll => group.reclaim_all(),

@@ -4,20 +4,35 @@ use super::*;
 use crate::{
     command::{ChangeLink, CopiedBatch, LinkChange, LogUpdate, MirrorLogs, SourceLog},
     mirror::{LinkKey, LinkLimits, LinkName, Reshape, Role},
+    outcome::LogDescription,
     types::{Incarnation, WriterEpoch},
 };
 
-/// Makes log `a` a copy, cuts it at `at`, and appends one large batch.
-fn rejoin(node: &mut Node, group: &mut Group, at: u64) {
-    let key = LinkKey { name: LinkName::new("dr").unwrap(), id: 1, patterns: vec!["a".into()] };
-    let raise = RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() };
-    node.run(group, &[raise.into()]);
+fn link() -> LinkKey {
+    LinkKey { name: LinkName::new("dr").unwrap(), id: 1, patterns: vec!["a".into()] }
+}
+
+/// Makes log `a` a copy.
+pub(super) fn seal(node: &mut Node, group: &mut Group) {
     let create =
         LinkChange::Create { peer: [1; 16], role: Role::Source, limits: LinkLimits::default() };
     for change in [create, LinkChange::Seal { term: 2 }, LinkChange::StartRun] {
-        node.run(group, &[ChangeLink { key: key.clone(), change }.into()]);
+        node.run(group, &[ChangeLink { key: link(), change }.into()]);
     }
-    let Command::Append(parts) = append("a", 999, LARGE) else { unreachable!() };
+}
+
+/// A batch of the source, with one record.
+pub(super) fn copied(offset: u64, time_ms: u64, bytes: usize) -> CopiedBatch {
+    let Command::Append(parts) = append("a", 999, bytes) else { unreachable!() };
+    CopiedBatch::new(Offset(offset), TimestampMs(time_ms), None, None, None, &parts[0].batch)
+}
+
+fn log(group: &Group) -> LogDescription {
+    group.model.reader().unwrap().log(&name("a")).unwrap().unwrap()
+}
+
+/// An update that only makes log `a` follow another source.
+pub(super) fn update(group: &Group) -> LogUpdate {
     let source = SourceLog {
         incarnation: Incarnation(9),
         start: Offset(0),
@@ -36,29 +51,25 @@ fn rejoin(node: &mut Node, group: &mut Group, at: u64) {
         relayed: false,
         aging: Default::default(),
     };
-    let log = |group: &Group| group.model.reader().unwrap().log(&name("a")).unwrap().unwrap();
-    let update = LogUpdate {
+    LogUpdate {
         name: name("a"),
         source: Some(source),
         continues: Some(log(group).shown()),
         rows: Default::default(),
-        batches: vec![CopiedBatch::new(
-            Offset(at),
-            TimestampMs(2),
-            None,
-            None,
-            None,
-            &parts[0].batch,
-        )],
+        batches: Vec::new(),
         reset_cursors: true,
         cursors: Vec::new(),
         deleted_cursors: Vec::new(),
         partial: false,
-        reshape: Reshape { cut_at: Some(Offset(at)), ..Reshape::default() },
-    };
+        reshape: Reshape::default(),
+    }
+}
+
+/// Applies the first update of a run.
+pub(super) fn send(node: &mut Node, group: &mut Group, update: LogUpdate) {
     let run = group.model.reader().unwrap().links().unwrap()[0].run;
     let command = MirrorLogs {
-        link: key.name,
+        link: link().name,
         run,
         lane: 0,
         sequence: 1,
@@ -67,6 +78,16 @@ fn rejoin(node: &mut Node, group: &mut Group, at: u64) {
         history: None,
     };
     node.run(group, &[command.into()]);
+}
+
+/// Makes log `a` a copy, cuts it at `at`, and appends one large batch.
+fn rejoin(node: &mut Node, group: &mut Group, at: u64) {
+    node.run(group, &[raise(FormatLevel::SAFEGUARDS)]);
+    seal(node, group);
+    let mut update = update(group);
+    update.reshape.cut_at = Some(Offset(at));
+    update.batches.push(copied(at, 2, LARGE));
+    send(node, group, update);
     assert_eq!(log(group).next_offset, Offset(at + 1));
 }
 
