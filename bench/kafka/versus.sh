@@ -30,6 +30,7 @@ Environment:
   KAFKA_HEAP, KAFKA_EXTRA   see bench/kafka/kafka.sh --help
 
 For `typical`:
+  GATEWAYS            the gateways of each build, 1 or 3; with 3, the files' names end in -3-gateways [1]
   ONLY                some of the loads steady, wide, bulk and transactions, separated by commas [the first three]
   PARTITIONS          the partitions of each load [12; wide: 100]
   CODEC               none, gzip, snappy, lz4 or zstd [lz4; bulk: zstd]
@@ -85,22 +86,26 @@ start_quorate() {
     tail "$data/$name"-node*.log >&2
     die "the nodes did not start"
   fi
-  [[ $comparison == run ]] || start_gateway "$name" "127.0.0.1:$((BASE_PORT + 350))"
+  [[ $comparison == run ]] || start_gateways "$name" $((BASE_PORT + 350))
   [[ $name == quorate ]] || settings+=", profile $(built_profile)"
   options+=("-$name-endpoints" "$QUORATE_ENDPOINTS" "-$name-pids" "${nodes[*]}" "-$name-start" $((SECONDS - since))
     "-$name-version" "$("$BIN_DIR/quorate-node" --version | awk 'NR == 1 { print $2 }')" "-$name-settings" "$settings")
 }
 
-# start_gateway NAME ADDRESS
-start_gateway() {
-  local features=()
+# start_gateways NAME FIRST_PORT
+start_gateways() {
+  local features=() addresses='' pids=() n address log
   [[ ${ONLY:-} != *transactions* ]] || features=(--kafka-transactions)
-  "$BIN_DIR/quorate" gateway --kafka "$2" "${features[@]}" >"$data/$1-gateway.log" 2>&1 &
-  started+=($!) options+=("-$1-gateway" "$2" "-$1-gateway-pid" $!)
-  if ! wait_for 60 grep -qs 'listening for Kafka clients' "$data/$1-gateway.log"; then
-    tail "$data/$1-gateway.log" >&2
-    die "the gateway did not start"
-  fi
+  for n in $(seq "${GATEWAYS:-1}"); do
+    address=127.0.0.1:$(($2 + n - 1)) log=$data/$1-gateway$n.log
+    "$BIN_DIR/quorate" gateway --kafka "$address" "${features[@]}" >"$log" 2>&1 &
+    started+=($!) pids+=($!) addresses+=,$address
+    if ! wait_for 60 grep -qs 'listening for Kafka clients' "$log"; then
+      tail "$log" >&2
+      die "the gateway did not start"
+    fi
+  done
+  options+=("-$1-gateways" "${addresses#,}" "-$1-gateway-pids" "${pids[*]}")
 }
 
 # start_memory_broker PORT
@@ -124,16 +129,18 @@ start_kafka() {
 # Refuses the settings that a comparison would ignore.
 check_settings() {
   local name
-  for name in ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY BASELINE; do
+  for name in GATEWAYS ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY BASELINE; do
     [[ -z ${!name:-} || $1 == typical || "$1 $name" == 'builds BASELINE' ]] || die "\`$1\` does not take $name" "unset $name"
   done
   [[ $1 != builds || -n ${BASELINE:-} ]] || die "\`builds\` needs BASELINE" "bench/kafka/versus.sh --help"
+  [[ ${GATEWAYS:-1} == [13] ]] || die "GATEWAYS must be 1 or 3, not $GATEWAYS"
 }
 
 # measure COMPARISON DIR REPORT COMMAND: REPORT is the name of the files, and COMMAND repeats the run.
 measure() {
   local comparison=$1 out=$2 report=$3 command=$4 limit=${LIMIT:-1000} reserve=25
   check_settings "$comparison"
+  [[ ${GATEWAYS:-1} == 1 ]] || report+=-$GATEWAYS-gateways
   [[ -x $LOAD ]] || die "the load generator is missing" "bench/kafka/versus.sh prepare"
   mkdir -p "$out" "$RUN_DIR"
   data=$(mktemp -d "$RUN_DIR/kafka.XXXXXX")
@@ -167,7 +174,7 @@ measure() {
 settings_used() {
   local name words
   words=QUORATE_BUILD_PROFILE=$(built_profile)
-  for name in ROUNDS DURATION WARM_UP LIMIT ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY KAFKA_HEAP KAFKA_EXTRA; do
+  for name in ROUNDS DURATION WARM_UP LIMIT GATEWAYS ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY KAFKA_HEAP KAFKA_EXTRA; do
     [[ -z ${!name:-} ]] || words+=" $name=$(printf %q "${!name}")"
   done
   echo "$words${BASELINE:+ BASELINE=DIR}"

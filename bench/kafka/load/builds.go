@@ -15,7 +15,7 @@ import (
 
 // The servers of one build of Quorate.
 type build struct {
-	name, endpoints, nodePIDs, gateway, gatewayPID string
+	name, endpoints, nodePIDs, gateways, gatewayPIDs string
 }
 
 var (
@@ -27,14 +27,16 @@ func buildFromFlags(name, prefix string) *build {
 	b := &build{name: name}
 	flag.StringVar(&b.endpoints, prefix+"-endpoints", "", "the addresses of its nodes")
 	flag.StringVar(&b.nodePIDs, prefix+"-pids", "", "the process ids of its nodes")
-	flag.StringVar(&b.gateway, prefix+"-gateway", "", "the address of its Kafka gateway")
-	flag.StringVar(&b.gatewayPID, prefix+"-gateway-pid", "", "the process id of its gateway")
+	flag.StringVar(&b.gateways, prefix+"-gateways", "", "the addresses of its Kafka gateways")
+	flag.StringVar(&b.gatewayPIDs, prefix+"-gateway-pids", "", "the process ids of its gateways")
 	return b
 }
 
 func (b *build) nodes() []string { return strings.Fields(b.nodePIDs) }
 
-func (b *build) servers() []string { return append(b.nodes(), b.gatewayPID) }
+func (b *build) gatewayProcesses() []string { return strings.Fields(b.gatewayPIDs) }
+
+func (b *build) servers() []string { return append(b.nodes(), b.gatewayProcesses()...) }
 
 func (b *build) client() *quorate.Client {
 	check(os.Setenv("QUORATE_ENDPOINTS", b.endpoints))
@@ -59,7 +61,7 @@ func runBuilds(results *report.SideBySide) {
 	sdks, gateways := map[*build]contender{}, map[*build]contender{}
 	for _, b := range buildsInTurn(1) {
 		sdks[b] = contender{b.name, quorateSystem{b.client(), quorate.AckQuorum}, b.nodes()}
-		gateways[b] = contender{b.name, newGateway(b.gateway), b.servers()}
+		gateways[b] = contender{b.name, newGateway(b.gateways), b.servers()}
 	}
 	results.Baseline.WarmUpS = warm(0, gateways[baseline]).Seconds()
 	results.Quorate.WarmUpS = warm(0, gateways[current]).Seconds()

@@ -30,9 +30,9 @@ const (
 // Compares the gateway with Kafka, through the same client, and with Quorate's SDK.
 func runGateway(results *report.GatewayResults) {
 	nodes, javas := begin(&results.Results)
-	peak := func() float64 { return resident([]string{current.gatewayPID}, "VmHWM").LargestMiB }
+	peak := func() float64 { return resident(current.gatewayProcesses(), "VmHWM").LargestMiB }
 	results.FreshMiB = peak()
-	front := newGateway(current.gateway)
+	front := newGateway(current.gateways)
 	contenders := []contender{
 		{report.Quorate, quorateSystem{current.client(), quorate.AckQuorum}, nodes},
 		{report.Gateway, front, current.servers()},

@@ -147,3 +147,12 @@ func check(err error) {
 }
 
 func must[T any](value T, err error) T { check(err); return value }
+
+// Repeats a check until it passes. After the timeout, it returns the last failure.
+func eventually(timeout time.Duration, verify func() error) error {
+	for since := time.Now(); ; time.Sleep(500 * time.Millisecond) {
+		if err := verify(); err == nil || time.Since(since) >= timeout {
+			return err
+		}
+	}
+}

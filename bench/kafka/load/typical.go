@@ -35,6 +35,7 @@ type service struct {
 // Runs the typical loads on each build of Quorate and on Kafka, with one Kafka client for all.
 func runTypical(results *report.SideBySide, loads []typicalLoad) {
 	_, javas := begin(&results.Results)
+	results.Gateways = awaitGateways()
 	kafka := service{report.KafkaDefault, *brokers, javas, 3}
 	if *brokers != "" {
 		since := time.Now()
@@ -47,7 +48,7 @@ func runTypical(results *report.SideBySide, loads []typicalLoad) {
 	inRounds(*budget, func(round int) {
 		var services []service
 		for _, b := range buildsInTurn(round) {
-			services = append(services, service{b.name, b.gateway, b.servers(), 3})
+			services = append(services, service{b.name, b.gateways, b.servers(), 3})
 		}
 		if *memory != "" {
 			services = append(services, service{report.InMemory, *memory, []string{*memoryPID}, 1})

@@ -23,10 +23,11 @@ func main() {
 func render(dir string) error {
 	found := false
 	renderers := map[string]func(string) error{
-		"kafka.json":          report.Render,
-		report.GatewayFile:    report.RenderGateway,
-		report.Typical.File(): report.Typical.Render,
-		report.Builds.File():  report.Builds.Render,
+		"kafka.json":       report.Render,
+		report.GatewayFile: report.RenderGateway,
+	}
+	for _, page := range []report.Page{report.Builds, report.Typical, report.Typical.WithGateways(3)} {
+		renderers[page.File()] = page.Render
 	}
 	for name, render := range renderers {
 		if _, err := os.Stat(filepath.Join(dir, name)); os.IsNotExist(err) {

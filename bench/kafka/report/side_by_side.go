@@ -16,7 +16,11 @@ const Baseline = "Quorate, baseline"
 const InMemory = "in memory"
 
 // SideBySide are results whose loads and systems depend on the options of the run. Quorate is always among the systems.
-type SideBySide struct{ Results }
+type SideBySide struct {
+	Results
+	// The gateways of each build of Quorate. Zero means one.
+	Gateways int `json:"gateways,omitzero"`
+}
 
 // A Page shows such results, with a table for each load and a column for each system.
 type Page struct {
@@ -52,8 +56,19 @@ var sideBySideRows = []column{
 // File is the name of the page's results.
 func (p Page) File() string { return p.name + ".json" }
 
+// WithGateways is the page of a run with this many gateways. Each number has its own files, so that one directory can
+// hold the results of several.
+func (p Page) WithGateways(n int) Page {
+	if n > 1 {
+		p.name += fmt.Sprintf("-%d-gateways", n)
+		p.title += fmt.Sprintf(" with %d gateways", n)
+	}
+	return p
+}
+
 // Save writes the results and their page into a directory.
 func (p Page) Save(dir string, r *SideBySide) error {
+	p = p.WithGateways(r.Gateways)
 	if err := save(filepath.Join(dir, p.File()), r); err != nil {
 		return err
 	}
@@ -77,7 +92,11 @@ func (p Page) Render(dir string) error {
 	if slices.Contains(r.systems(), InMemory) {
 		method += inMemoryMethod
 	}
-	r.setup(&page, "Three servers of each system, a gateway for each build of Quorate", method)
+	gateways := "a gateway"
+	if r.Gateways > 1 {
+		gateways = fmt.Sprint(r.Gateways, " gateways")
+	}
+	r.setup(&page, "Three servers of each system, "+gateways+" for each build of Quorate", method)
 	return os.WriteFile(filepath.Join(dir, p.name+".md"), []byte(page.String()), 0o644)
 }
 

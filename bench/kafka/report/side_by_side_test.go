@@ -9,7 +9,7 @@ import (
 
 // Three rounds of two loads. The values of the nth system are n times those of the first.
 func sideBySide(systems ...string) *SideBySide {
-	r := &SideBySide{Results{Rounds: 3, Quorate: Cluster{Version: "2.0"}}}
+	r := &SideBySide{Results: Results{Rounds: 3, Quorate: Cluster{Version: "2.0"}}}
 	for round, factor := range []float64{1, 4, 2} {
 		for n, system := range systems {
 			value := factor * float64(n+1)
@@ -52,6 +52,22 @@ func TestARunWithoutKafkaReportsNothingOfKafka(t *testing.T) {
 	page := typicalPage(t, sideBySide(Quorate))
 	if strings.Contains(page, "| Kafka") || strings.Contains(page, "warmed up") || !strings.Contains(page, "| 2,000 (1,000–4,000) |\n") {
 		t.Errorf("the page is not about Quorate alone:\n%s", page)
+	}
+}
+
+func TestARunWithThreeGatewaysHasItsOwnFiles(t *testing.T) {
+	dir := t.TempDir()
+	for _, gateways := range []int{1, 3} {
+		r := sideBySide(Quorate)
+		r.Gateways = gateways
+		if err := Typical.Save(dir, r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, want := range map[string]string{"kafka-typical.md": "a gateway for each", "kafka-typical-3-gateways.md": "3 gateways for each"} {
+		if page, err := os.ReadFile(filepath.Join(dir, name)); err != nil || !strings.Contains(string(page), want) {
+			t.Errorf("%s lacks %q: %v", name, want, err)
+		}
 	}
 }
 
