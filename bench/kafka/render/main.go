@@ -26,7 +26,9 @@ func render(dir string) error {
 		"kafka.json":       report.Render,
 		report.GatewayFile: report.RenderGateway,
 	}
-	for _, page := range []report.Page{report.Builds, report.Typical, report.Typical.WithGateways(3)} {
+	for _, page := range []report.Page{
+		report.Builds, report.Typical, report.Typical.WithGateways(3), report.Service, report.Service.WithGateways(3),
+	} {
 		renderers[page.File()] = page.Render
 	}
 	for name, render := range renderers {

@@ -46,6 +46,12 @@ const (
 
 	ReplayRecords   Figure = "replay_records_per_s"
 	ReplayServerCPU Figure = "replay_server_cpu_us_per_record"
+
+	P99Growth     Figure = "p99_per_p99_without_replay"
+	ReplayDisk    Figure = "replay_read_per_byte"
+	ReplaySeconds Figure = "replay_s"
+	Trimmed       Figure = "trimmed_per_record"
+	PeakMemory    Figure = "sum_of_peaks_mib"
 )
 
 // Figures are the values of one measurement. Reads have no latencies and no disk writes.

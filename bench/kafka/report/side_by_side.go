@@ -47,10 +47,11 @@ var Builds = Page{"builds", "Two builds of Quorate", `
 `}
 
 var sideBySideRows = []column{
-	{Records, "records/s"}, {P50, "p50 ms"}, {P99, "p99 ms"},
+	{Records, "records/s"}, {P50, "p50 ms"}, {P99, "p99 ms"}, {P99Growth, "p99 ÷ p99 without a replay"},
 	{ServerCPU, "server µs/record"}, {ClientCPU, "client µs/record"}, {Disk, "disk bytes/byte"},
 	{ReplayRecords, "replay, records/s"}, {ReplayServerCPU, "replay, server µs/record"},
-	{AllNodes, "all servers, MiB"}, {JITCores, "JIT cores"}, {OtherCores, "other cores"},
+	{ReplayDisk, "replay, disk reads/byte"}, {ReplaySeconds, "all replays, s"}, {Trimmed, "records trimmed/record"},
+	{AllNodes, "all servers, MiB"}, {PeakMemory, "sum of their peaks, MiB"}, {JITCores, "JIT cores"}, {OtherCores, "other cores"},
 }
 
 // File is the name of the page's results.
