@@ -12,6 +12,7 @@ Usage: bench/kafka/versus.sh prepare       download Kafka and build the load gen
        bench/kafka/versus.sh run DIR       measure, and write kafka.json, kafka.md and kafka.svg to DIR
        bench/kafka/versus.sh gateway DIR   measure the Kafka gateway, and write kafka-gateway.json and .md to DIR
        bench/kafka/versus.sh typical DIR   measure compressed JSON on many partitions: kafka-typical.json and .md
+       bench/kafka/versus.sh service DIR   measure with retention, compaction and a cold replay: kafka-service.json and .md
        bench/kafka/versus.sh builds DIR    run the loads of `run` and `gateway` against BASELINE: builds.json and .md
        bench/kafka/versus.sh report DIR    rewrite the pages and the chart from the .json files in DIR, without measuring
 
@@ -20,10 +21,10 @@ Usage: bench/kafka/versus.sh prepare       download Kafka and build the load gen
 
 Environment:
   ROUNDS              measure everything this many times [3]
-  DURATION            the length of each measurement [2s; typical: 4s]
+  DURATION            the length of each measurement [2s; typical: 4s; service: 20s]
   WARM_UP             the length of Kafka's warm-up; the report warns of a shorter one [420s]
-  LIMIT               leave out rounds that would end after this many seconds in total [1000]
-  BASELINE            for `typical` and `builds`: a directory with another quorate and quorate-node, measured in turns
+  LIMIT               leave out rounds that would end after this many seconds in total [1000; service: 3600]
+  BASELINE            for `typical`, `service` and `builds`: a directory with another quorate and quorate-node
   QUORATE_BIN_DIR     the directory with the quorate and quorate-node to measure [target/dist]
   QUORATE_BASE_PORT   the first of 400 ports on loopback [17000]
   QUORATE_RUN_DIR     the directory for the servers' data, on a real disk with 15 GB free [.run]
@@ -37,6 +38,13 @@ For `typical`:
   RATE                the records a second of the paced loads [steady: 2000; wide: 5000]
   NO_KAFKA            if set, leave Kafka out
   IN_MEMORY           if set, add a broker without replicas or a disk, which shows the limits of the client
+
+For `service`:
+  GATEWAYS, NO_KAFKA  as for `typical`
+  SIZE                the MiB that the live topic keeps, at least 1 for each partition; the replayed topic has a third
+                      of that. Each system needs about five times SIZE on the disk, plus 3 GB [300]
+  PARTITIONS          the partitions of the live topic [100]
+  RATE                its records a second while the producers are paced [5000]
 TEXT
 }
 
@@ -118,19 +126,27 @@ start_memory_broker() {
   fi
 }
 
+# start_kafka COMPARISON
 start_kafka() {
-  local since=$SECONDS brokers
-  brokers=$("$HERE/kafka.sh" up "$data/kafka" $((BASE_PORT + 300)))
+  local since=$SECONDS brokers extra=${KAFKA_EXTRA:-}
+  # By default, Kafka applies retention every five minutes, which most measurements would miss.
+  [[ $1 != service ]] || extra=log.retention.check.interval.ms=1000${extra:+$'\n'$extra}
+  brokers=$(KAFKA_EXTRA=$extra "$HERE/kafka.sh" up "$data/kafka" $((BASE_PORT + 300)))
   options+=(-brokers "$brokers" -kafka-pids "$(<"$data/kafka/pids")" -kafka-start $((SECONDS - since))
     -kafka-version "$("$HERE/kafka.sh" version)"
-    -kafka-settings "Java $(java_version), heap of ${KAFKA_HEAP:-1G}${KAFKA_EXTRA:+, ${KAFKA_EXTRA//$'\n'/, }}")
+    -kafka-settings "Java $(java_version), heap of ${KAFKA_HEAP:-1G}${extra:+, ${extra//$'\n'/, }}")
 }
 
 # Refuses the settings that a comparison would ignore.
 check_settings() {
-  local name
-  for name in GATEWAYS ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY BASELINE; do
-    [[ -z ${!name:-} || $1 == typical || "$1 $name" == 'builds BASELINE' ]] || die "\`$1\` does not take $name" "unset $name"
+  local name accepted=''
+  case $1 in
+    typical) accepted='GATEWAYS ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY BASELINE' ;;
+    service) accepted='GATEWAYS SIZE PARTITIONS RATE NO_KAFKA BASELINE' ;;
+    builds) accepted=BASELINE ;;
+  esac
+  for name in GATEWAYS SIZE ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY BASELINE; do
+    [[ -z ${!name:-} || " $accepted " == *" $name "* ]] || die "\`$1\` does not take $name" "unset $name"
   done
   [[ $1 != builds || -n ${BASELINE:-} ]] || die "\`builds\` needs BASELINE" "bench/kafka/versus.sh --help"
   [[ ${GATEWAYS:-1} == [13] ]] || die "GATEWAYS must be 1 or 3, not $GATEWAYS"
@@ -140,6 +156,7 @@ check_settings() {
 measure() {
   local comparison=$1 out=$2 report=$3 command=$4 limit=${LIMIT:-1000} reserve=25
   check_settings "$comparison"
+  [[ $comparison != service ]] || limit=${LIMIT:-3600}
   [[ ${GATEWAYS:-1} == 1 ]] || report+=-$GATEWAYS-gateways
   [[ -x $LOAD ]] || die "the load generator is missing" "bench/kafka/versus.sh prepare"
   mkdir -p "$out" "$RUN_DIR"
@@ -150,10 +167,12 @@ measure() {
   start_quorate quorate "$BIN_DIR" "$BASE_PORT" "$comparison"
   [[ -z ${BASELINE:-} ]] || start_quorate baseline "$BASELINE" $((BASE_PORT + 20)) "$comparison"
   [[ -z ${IN_MEMORY:-} ]] || start_memory_broker $((BASE_PORT + 390))
-  [[ $comparison == builds || -n ${NO_KAFKA:-} ]] || start_kafka
+  [[ $comparison == builds || -n ${NO_KAFKA:-} ]] || start_kafka "$comparison"
   [[ -z ${WARM_UP:-} ]] || options+=(-warm-up "$WARM_UP")
   if [[ $comparison == typical ]]; then
     options+=(-duration "${DURATION:-4s}" -only "${ONLY:-}" -partitions "${PARTITIONS:-0}" -codec "${CODEC:-}" -rate "${RATE:-0}")
+  elif [[ $comparison == service ]]; then
+    options+=(-duration "${DURATION:-20s}" -size "${SIZE:-0}" -partitions "${PARTITIONS:-0}" -rate "${RATE:-0}")
   else
     options+=(-duration "${DURATION:-2s}")
   fi
@@ -174,7 +193,7 @@ measure() {
 settings_used() {
   local name words
   words=QUORATE_BUILD_PROFILE=$(built_profile)
-  for name in ROUNDS DURATION WARM_UP LIMIT GATEWAYS ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY KAFKA_HEAP KAFKA_EXTRA; do
+  for name in ROUNDS DURATION WARM_UP LIMIT GATEWAYS SIZE ONLY PARTITIONS CODEC RATE NO_KAFKA IN_MEMORY KAFKA_HEAP KAFKA_EXTRA; do
     [[ -z ${!name:-} ]] || words+=" $name=$(printf %q "${!name}")"
   done
   echo "$words${BASELINE:+ BASELINE=DIR}"
@@ -185,6 +204,7 @@ case "${1:-} $#" in
   'run 2') measure "$@" kafka 'cluster/compare.sh --only-kafka' ;;
   'gateway 2') measure "$@" kafka-gateway 'cluster/compare.sh --kafka-gateway' ;;
   'typical 2') measure "$@" kafka-typical 'cluster/compare.sh --kafka-typical' ;;
+  'service 2') measure "$@" kafka-service 'bench/kafka/versus.sh service OUT' ;;
   'builds 2') measure "$@" builds 'bench/kafka/versus.sh builds OUT' ;;
   'report 2') need_go; go -C "$HERE" run ./render "$(realpath -m "$2")" ;;
   '-h 1' | '--help 1') usage ;;

@@ -16,6 +16,8 @@ import (
 // The servers of one build of Quorate.
 type build struct {
 	name, endpoints, nodePIDs, gateways, gatewayPIDs string
+	// Where its nodes keep their files, below the directory of the run.
+	subdirectory string
 }
 
 var (
@@ -24,7 +26,7 @@ var (
 )
 
 func buildFromFlags(name, prefix string) *build {
-	b := &build{name: name}
+	b := &build{name: name, subdirectory: prefix}
 	flag.StringVar(&b.endpoints, prefix+"-endpoints", "", "the addresses of its nodes")
 	flag.StringVar(&b.nodePIDs, prefix+"-pids", "", "the process ids of its nodes")
 	flag.StringVar(&b.gateways, prefix+"-gateways", "", "the addresses of its Kafka gateways")

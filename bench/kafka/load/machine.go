@@ -102,10 +102,13 @@ func flushed(dir string) float64 {
 }
 
 // Waits up to two seconds for the servers to finish their background work.
-func settle(pids []string) {
-	for range 10 {
+func settle(pids []string) { settleWithin(pids, 2*time.Second) }
+
+func settleWithin(pids []string, timeout time.Duration) {
+	const interval = 200 * time.Millisecond
+	for range timeout / interval {
 		before := cpu(pids...)
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(interval)
 		if cpu(pids...)-before <= 0.04 {
 			return
 		}

@@ -5,6 +5,10 @@
 // takes the figures, with the counters that machine.go reads from Linux. gateway.go is the comparison of
 // Quorate's Kafka gateway, and builds.go that of two builds; both use the same loads. typical.go runs the loads of
 // typical_loads.go, which have many partitions and the compressed records of events.go.
+//
+// service.go runs the load "in service", whose sizes are in service_plan.go. service_fill.go prepares its topics, and
+// service_traffic.go, service_group.go and service_replay.go are its clients. service_retention.go,
+// service_compaction.go and page_cache.go check its premises.
 package main
 
 import (
@@ -24,7 +28,7 @@ import (
 var (
 	ctx        = context.Background()
 	began      = time.Now()
-	comparison = flag.String("comparison", "run", "run, gateway, typical or builds, as in versus.sh")
+	comparison = flag.String("comparison", "run", "run, gateway, typical, service or builds, as in versus.sh")
 	brokers    = flag.String("brokers", "", "Kafka's addresses")
 	kafkaPIDs  = flag.String("kafka-pids", "", "the process ids of the brokers")
 	memory     = flag.String("memory", "", "typical: the address of the broker that keeps its records in memory")
@@ -53,9 +57,10 @@ func main() {
 	}
 	var varied variation
 	flag.StringVar(&varied.only, "only", "", "typical: the names of the loads, separated by commas")
-	flag.IntVar(&varied.partitions, "partitions", 0, "typical: the partitions of each load")
-	flag.IntVar(&varied.rate, "rate", 0, "typical: the records a second of each paced load")
+	flag.IntVar(&varied.partitions, "partitions", 0, "typical, service: the partitions of each load")
+	flag.IntVar(&varied.rate, "rate", 0, "typical, service: the records a second of each paced load")
 	flag.StringVar(&varied.codec, "codec", "", "typical: the codec of each load")
+	sizeMiB := flag.Int("size", 0, "service: the MiB that the live topic keeps")
 	flag.Parse()
 	switch *comparison {
 	case "run":
@@ -64,6 +69,8 @@ func main() {
 		runGateway(&report.GatewayResults{Results: results})
 	case "typical":
 		runTypical(&report.SideBySide{Results: results}, must(varied.loads()))
+	case "service":
+		runService(&report.SideBySide{Results: results}, must(newServicePlan(varied.partitions, *sizeMiB, varied.rate)))
 	case "builds":
 		runBuilds(&report.SideBySide{Results: results})
 	default:
