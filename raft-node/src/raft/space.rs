@@ -32,6 +32,24 @@ const IDLE_BYTES_PER_S: u64 = 64 << 10;
 const KEPT_IDLE: u64 = 1 << 20;
 const KEPT_BUSY: u64 = 256 << 20;
 
+/// Decides when trimmed batches are deleted although the store would wait for more.
+struct Urgency {
+    /// When that was last decided, or the replica has started.
+    since: runtime::Instant,
+}
+
+impl Urgency {
+    /// `free_bytes` is the group's share of the free space.
+    fn check(&mut self, trimmed_bytes: u64, free_bytes: u64) -> bool {
+        let is_urgent = self.since.elapsed() >= TRIMMED_AT_MOST
+            || trimmed_bytes > free_bytes / TRIMMED_PART_OF_FREE;
+        if is_urgent {
+            self.since = runtime::now();
+        }
+        is_urgent
+    }
+}
+
 /// Works for one of the groups in `layout` until its core stops. Under load, it frees space once per `busy_interval`.
 pub async fn run(
     group: Group,
@@ -42,7 +60,7 @@ pub async fn run(
 ) {
     let (mut applied, mut looked) = (group.vitals().applied_index, runtime::now());
     let (mut reclaimed, mut more) = (runtime::now(), false);
-    let mut expedited = runtime::now();
+    let mut urgency = Urgency { since: runtime::now() };
     loop {
         runtime::next_beat(SOON).await;
         let is_full = reserve.is_full();
@@ -68,13 +86,11 @@ pub async fn run(
         let _turn = if is_full { Some(reserve.turn.lock().await) } else { None };
         let (state, free_bytes) = (group.state().clone(), reserve.free_bytes());
         let groups = u64::from(layout.get().groups());
-        let is_overdue = expedited.elapsed() >= TRIMMED_AT_MOST;
-        let is_short = state.store().trimmed_bytes() > free_bytes / groups / TRIMMED_PART_OF_FREE;
-        if is_overdue || is_short {
-            expedited = runtime::now();
+        let is_urgent = urgency.check(state.store().trimmed_bytes(), free_bytes / groups);
+        if is_urgent {
             state.store().expedite_reclaim();
         }
-        let worth = if is_idle || is_overdue || is_short { KEPT_IDLE } else { KEPT_BUSY };
+        let worth = if is_idle || is_urgent { KEPT_IDLE } else { KEPT_BUSY };
         // The groups share segments, so they all have to copy before one is free.
         let mut budget = free_bytes / 2 / groups;
         let needed = state.store().obstacles(load).copy_bytes;
@@ -114,5 +130,21 @@ pub async fn run(
         if kept >= worth && group.trigger_snapshot().await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn trimmed_batches_wait_for_at_most_an_hour_and_only_while_there_is_space() {
+        let mut urgency = Urgency { since: runtime::now() };
+        assert!(!urgency.check(25, 100));
+        assert!(urgency.check(26, 100));
+        runtime::sleep(Duration::from_secs(3599)).await;
+        assert!(!urgency.check(1, 100));
+        runtime::sleep(Duration::from_secs(1)).await;
+        assert_eq!([urgency.check(1, 100), urgency.check(1, 100)], [true, false]);
     }
 }
