@@ -3,6 +3,8 @@
 use quorate_client::Consistency;
 use quorate_proto::v1::{Retention, SetRetentionRequest};
 
+use std::{collections::BTreeMap, os::unix::fs::MetadataExt as _};
+
 use super::*;
 
 async fn filled() -> Scene {
@@ -91,7 +93,12 @@ async fn replicas_with_different_damage_in_the_same_block_end_up_whole() {
 /// Overwrites record 20, and the key and the header of the next one.
 pub(super) fn destroy_a_key(scene: &Scene, n: usize) {
     let text = marker(20);
-    for path in scene.state_files(n, "sst") {
+    // After a compaction, the snapshot has a copy in a file of its own.
+    let mut paths = scene.state_files(n, "sst");
+    paths.extend(files(&scene.cluster.data_dir(n).join("groups/0/snapshots"), "sst"));
+    let with_inode = |path: PathBuf| (fs::metadata(&path).expect("a table file").ino(), path);
+    let distinct: BTreeMap<u64, PathBuf> = paths.into_iter().map(with_inode).collect();
+    for path in distinct.into_values() {
         let mut bytes = fs::read(&path).expect("a table file");
         if let Some(at) = memchr::memmem::find(&bytes, text.as_bytes()) {
             bytes[at..at + TABLE.record_bytes + 200].fill(0);
