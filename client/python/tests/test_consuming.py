@@ -125,12 +125,14 @@ def test_what_an_ordered_cursor_gets_back_comes_again_with_all_after_it(client: 
         client.append(log, [f"{n}a", f"{n}b"], expected_offset=2 * n)
     with client.consume(log, "c") as deliveries:
         first, second = next(deliveries), next(deliveries)
+        # Giving a record back releases the claim, so a later acknowledgement may come too late.
+        first.done(first.batch.records()[0])
         first.give_back(first.batch.records()[1], delay=0.2)
         # Has no effect, because the order would be lost.
         second.done()
         with pytest.raises(quorate.Invalid, match="given back before"):
             second.append({log: "x"})
-        # The rest of it.
+        # Nothing of it is left.
         first.done()
         again = next(deliveries)
         assert (again.batch.values(), again.deliveries) == ([b"0b"], 2)
