@@ -21,12 +21,20 @@ use crate::{
     },
     observe::{exit::ExitCode, logging, panic},
     runtime::{Consensus, Edge},
+    shutdown,
 };
 
 /// Exits at once, without waiting for threads that a shutdown phase left behind when it timed out.
 fn end(code: ExitCode) -> ! {
     quorate_logging::flush();
-    process::exit(i32::from(code.code()))
+    shutdown::exit(code)
+}
+
+/// Also flushes, because [`end`] doesn't.
+fn print(text: &str) {
+    let mut stdout = std::io::stdout();
+    // The reader may have closed the pipe.
+    let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
 }
 
 /// The whole program.
@@ -40,8 +48,8 @@ pub fn main() -> ! {
         }
         Action::Salvage { config, args } => salvage_node(*config, &args),
         Action::Exit(exit) => {
+            print(&exit.stdout);
             // The reader may have closed the pipe.
-            let _ = std::io::stdout().write_all(exit.stdout.as_bytes());
             let _ = std::io::stderr().write_all(exit.stderr.as_bytes());
             end(exit.code)
         }
@@ -56,8 +64,7 @@ fn grant_admin(data_dir: &Path, principal: PrincipalName) -> ! {
                 "at its next start, this node makes {name} an administrator of the cluster. The \
                  token authenticates as {name}; it is valid for a day, and shown only once"
             );
-            // The reader may have closed the pipe.
-            let _ = writeln!(std::io::stdout(), "{token}");
+            print(&format!("{token}\n"));
             end(ExitCode::Ok)
         }
         Err(why) => {
@@ -80,8 +87,7 @@ fn itself() -> process::Command {
 fn set_up(command: &Command) -> ! {
     match threads("join", 1).block_on(join::run(command)) {
         Ok(done) => {
-            // The reader may have closed the pipe.
-            let _ = std::io::stdout().write_all(done.output.as_bytes());
+            print(&done.output);
             if let Some(Err(failed)) = done.unfinished.map(|marker| marker.finish()) {
                 eprintln!("{failed}");
                 end(failed.code);
@@ -116,8 +122,7 @@ fn rebuild_node(config: &Config, ask: &[String], delete_old_data: bool) -> ! {
             }
             output += "\nStart the node now. It copies all data from the others and becomes a \
                        voter; its log and `quorate status` show its progress.\n";
-            // The reader may have closed the pipe.
-            let _ = std::io::stdout().write_all(output.as_bytes());
+            print(&output);
             end(ExitCode::Ok)
         }
         Err(fatal) => {

@@ -61,20 +61,26 @@ async fn terminal_closed(hang_ups: &mut Signal) {
     std::future::pending().await
 }
 
+/// Ends the process without running exit handlers. Those destroy RocksDB's global locks, and a
+/// thread that still uses a database would then abort the process.
+pub fn exit(code: ExitCode) -> ! {
+    // SAFETY: `_exit` has no preconditions.
+    unsafe { libc::_exit(libc::c_int::from(code.code())) }
+}
+
 const CUT_SHORT: &[u8] = b"stopped at once by a second signal; nothing acknowledged is lost\n";
 
 /// Only async-signal-safe calls (signal-safety(7)).
 extern "C" fn cut_short(_: libc::c_int) {
     let mut stderr = libc::pollfd { fd: libc::STDERR_FILENO, events: libc::POLLOUT, revents: 0 };
-    // SAFETY: polls one local entry, writes a static buffer and exits; the interrupted code never
-    // continues.
+    // SAFETY: polls one local entry, and writes a static buffer.
     unsafe {
         // A write to a full pipe would prevent the exit.
         if libc::poll(&mut stderr, 1, 0) == 1 {
             libc::write(libc::STDERR_FILENO, CUT_SHORT.as_ptr().cast(), CUT_SHORT.len());
         }
-        libc::_exit(libc::c_int::from(ExitCode::Software.code()));
     }
+    exit(ExitCode::Software)
 }
 
 fn exit_on(signal: libc::c_int) -> io::Result<()> {
