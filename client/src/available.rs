@@ -43,7 +43,7 @@ pub struct AvailableLogs {
 
 impl AvailableLogs {
     fn from_page(Page { answer, lacks_first_site }: Page) -> Self {
-        let wire::ListLogsResponse { logs, next_page, headers, missing_groups } = answer;
+        let wire::ListLogsResponse { logs, next_page, headers, missing_groups, .. } = answer;
         let with_group = |token, group| format!("{token}{SEPARATOR}{group}");
         let ending = if lacks_first_site { LACKS_FIRST_SITE } else { "" };
         let next_page = (!next_page.is_empty())
@@ -133,6 +133,8 @@ impl Client {
             let began = runtime::now();
             let best = &Mutex::new(None::<wire::ListLogsResponse>);
             let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| async move {
+                let mut request = request.clone();
+                request.skip_groups.extend(self.missing_groups(&to));
                 let answer = transport.list_logs(&to, request.clone(), timeout).await?;
                 let missing = answer.missing_groups.clone();
                 let mut best = best.lock().expect("nothing panics while holding it");

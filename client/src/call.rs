@@ -165,6 +165,7 @@ impl Client {
         let mut failed_attempts = FailedAttempts::default();
         for number in 0.. {
             let steered = self.steer(&call, &mut endpoint);
+            let steered = steered.and_then(|()| self.check_breaker(&call, &endpoint));
             let left = deadline.saturating_duration_since(runtime::now());
             let timeout = match safety {
                 // Waiting for more than a quorum may take longer than an election.
@@ -178,7 +179,9 @@ impl Client {
             let (asked_of, result) = if let Err(error) = steered {
                 (endpoint.clone(), Err(error))
             } else {
-                let mut attempt = std::pin::pin!(self.hedged(&call, &attempt, &endpoint, timeout));
+                let attempt = std::pin::pin!(self.hedged(&call, &attempt, &endpoint, timeout));
+                let mut attempt =
+                    std::pin::pin!(self.unless_missing(&call, &endpoint, began, attempt));
                 let watched = timeout > ATTEMPT_TIMEOUT && self.shared.on_waiting.is_some();
                 let mut done = None;
                 while watched && done.is_none() {
@@ -187,10 +190,11 @@ impl Client {
                         self.notify_waiting((rpc, log), &endpoint, began.elapsed(), None);
                     }
                 }
-                match done {
+                let done = match done {
                     Some(done) => done,
                     None => attempt.await,
-                }
+                };
+                done.unwrap_or_else(|missing| (endpoint.clone(), Err(missing)))
             };
             endpoint = asked_of;
             let error = match result {
@@ -200,6 +204,9 @@ impl Client {
                 }
             };
             tracing::debug!(rpc, log, %endpoint, attempt = number, %error, "an attempt failed");
+            if error.is_group_missing() {
+                return Err(error);
+            }
             // A request may have crossed a slow line only to learn who the leader is.
             let since_progress = self.shared.transport_to(&endpoint).since_progress(&endpoint);
             let later = slow_line::postponed(began, self.timeout(), since_progress);

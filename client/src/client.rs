@@ -82,6 +82,7 @@ pub struct Client {
     route: Option<Route>,
     pinned: Option<Endpoint>,
     acknowledgement: AckLevel,
+    has_breaker: bool,
 }
 
 impl std::fmt::Debug for Client {
@@ -150,6 +151,21 @@ impl Client {
 
     pub(crate) fn acknowledgement(&self) -> AckLevel {
         self.acknowledgement
+    }
+
+    /// Returns a clone whose calls don't wait for a Raft group that has lost its majority while other
+    /// groups work. This is for programs in which one waiting call delays others. Default: off.
+    ///
+    /// The client finds such a group in about 3 s. Until the group is back, its writes and linearizable
+    /// reads then fail at once, with a retryable error for which [`Error::is_group_missing`] is true, and
+    /// [`Self::list_available_logs`] leaves it out. Producers and open tails keep retrying.
+    #[must_use]
+    pub fn with_circuit_breaker(&self, is_on: bool) -> Self {
+        Self { has_breaker: is_on, ..self.clone() }
+    }
+
+    pub(crate) fn has_breaker(&self) -> bool {
+        self.has_breaker && self.pinned.is_none()
     }
 
     /// Returns a clone that sends all calls to this node. It makes one attempt for each call, and

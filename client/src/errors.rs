@@ -440,6 +440,12 @@ impl Error {
             _ => self,
         }
     }
+
+    /// Returns whether the [circuit breaker](crate::Client::with_circuit_breaker) has ended the call.
+    #[must_use]
+    pub fn is_group_missing(&self) -> bool {
+        matches!(self.reason(), Some(ErrorReason::MissingGroup(_)))
+    }
 }
 
 impl fmt::Display for Error {

@@ -119,6 +119,7 @@ mod available;
 mod backoff;
 mod batch;
 mod bookmark;
+mod breaker;
 mod call;
 mod client;
 mod commit;

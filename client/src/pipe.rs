@@ -2,7 +2,7 @@
 //! producers.
 
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -49,6 +49,8 @@ pub struct AppendPipe {
     unanswered: Arc<()>,
     /// Failures since the last success.
     failures: u32,
+    /// The first of those.
+    failing_since: Option<runtime::Instant>,
     hints: Hints,
 }
 
@@ -75,6 +77,7 @@ impl Client {
             unanswered: Arc::default(),
             endpoint,
             failures: 0,
+            failing_since: None,
             hints: Hints::default(),
         }
     }
@@ -88,6 +91,7 @@ impl AppendPipe {
     pub fn send(&self, batch: Batch, options: &CountingOptions) -> AppendAttempt {
         let mut to = self.endpoint.clone();
         let steered = self.client.steer(&append_to(&self.log), &mut to);
+        let steered = steered.and_then(|()| self.client.check_breaker(&append_to(&self.log), &to));
         if let Err(error) = steered {
             let error = review(&self.client, &self.log, error);
             return AppendAttempt(Box::pin(std::future::ready(Err(error))));
@@ -101,8 +105,11 @@ impl AppendPipe {
         let unanswered = self.unanswered.clone();
         let client = self.client.clone();
         let log = self.log.clone();
+        let began = self.failing_since.unwrap_or_else(runtime::now);
         AppendAttempt(Box::pin(async move {
-            let answer = attempt.answer(&log, ANSWER_TIMEOUT).await;
+            let answer = pin!(attempt.answer(&log, ANSWER_TIMEOUT));
+            let answer =
+                client.unless_missing(&append_to(&log), &to, began, answer).await.flatten();
             drop(unanswered);
             Appended::from_wire(answer.map_err(|error| review(&client, &log, error))?)
         }))
@@ -111,6 +118,7 @@ impl AppendPipe {
     /// Tells the client that the pipe's node leads the log. Call it with each successful answer.
     pub fn confirm(&mut self, appended: &Appended) {
         self.failures = 0;
+        self.failing_since = None;
         self.client.confirm(&self.log, &self.endpoint, appended.stamp.as_ref());
         self.update_scope();
     }
@@ -121,6 +129,7 @@ impl AppendPipe {
     pub fn redirect(&mut self, error: &Error) -> Duration {
         let mut pause = self.client.pause(self.failures, self.hints.is_new_leader(error), error);
         self.failures = self.failures.saturating_add(1);
+        self.failing_since.get_or_insert_with(runtime::now);
         // After any other error, such as a gap in the sequence, the node is the right one.
         if error.is_retryable() && self.client.pinned().is_none() {
             let target = retry::target(error);

@@ -8,6 +8,7 @@ use std::{
 };
 
 use crate::{
+    breaker::Breaker,
     consistency::{Consistency, Level},
     errors::{Leader, Result},
     replicas::{self, Fault, Probe, Replicas, Route},
@@ -72,6 +73,7 @@ pub(crate) struct Routing {
     secure: bool,
     /// That of all its endpoints.
     site: u8,
+    pub(crate) breaker: Breaker,
 }
 
 impl Routing {
@@ -84,7 +86,7 @@ impl Routing {
         endpoints.into_iter().for_each(|endpoint| replicas.add(endpoint));
         replicas.begin_at((runtime::random() * configured as f64) as usize);
         let state = State { replicas, configured, ..State::default() };
-        Self { state: Mutex::new(state), secure, site }
+        Self { state: Mutex::new(state), secure, site, breaker: Breaker::default() }
     }
 
     /// For a client in this zone.

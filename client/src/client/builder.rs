@@ -354,6 +354,7 @@ impl ClientBuilder {
             route: self.route,
             pinned: None,
             acknowledgement: AckLevel::default(),
+            has_breaker: false,
         })
     }
 }

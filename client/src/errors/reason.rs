@@ -22,6 +22,8 @@ pub enum ErrorReason {
     },
     /// No log has this name.
     MissingLog(String),
+    /// The [circuit breaker](crate::Client::with_circuit_breaker) has found that no node serves this group.
+    MissingGroup(u32),
     /// There is no such topic, or it has fewer partitions.
     UnknownTopic,
     /// A partition's log is missing, and may have had records.

@@ -52,6 +52,14 @@ impl Shared {
         self.sites.get()?.all.iter().find(|site| site.routing.site() == endpoint.site())
     }
 
+    fn first_site(&self) -> Site {
+        Site { transport: self.transport.clone(), routing: self.routing.clone() }
+    }
+
+    pub(crate) fn site_at(&self, endpoint: &Endpoint) -> Site {
+        self.site_of(endpoint).cloned().unwrap_or_else(|| self.first_site())
+    }
+
     pub(crate) fn transport_to(&self, endpoint: &Endpoint) -> &Arc<dyn Transport> {
         self.site_of(endpoint).map_or(&self.transport, |site| &site.transport)
     }
@@ -60,7 +68,7 @@ impl Shared {
     pub(crate) fn all_sites(&self) -> Vec<Site> {
         match self.sites.get() {
             Some(sites) => sites.all.to_vec(),
-            None => vec![Site { transport: self.transport.clone(), routing: self.routing.clone() }],
+            None => vec![self.first_site()],
         }
     }
 

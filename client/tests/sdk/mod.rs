@@ -6,6 +6,7 @@
 
 mod ages;
 mod bookmarks;
+mod breaker;
 mod calls;
 mod cluster;
 mod done;

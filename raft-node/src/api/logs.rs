@@ -341,6 +341,9 @@ pub(super) async fn list(
         }
     }
     all.headers.sort_by_key(|header| header.group);
+    all.groups = layout.groups();
+    all.splits = layout.splits();
+    all.heir = layout.heir();
     if allow_partial {
         let is_missing = |group: &u32| earlier.contains(group) || missing.contains_key(group);
         all.missing_groups = (0..layout.groups()).filter(is_missing).collect();
@@ -367,5 +370,5 @@ fn first_page(
             break;
         }
     }
-    Ok(ListLogsResponse { logs, next_page, headers, missing_groups: Vec::new() })
+    Ok(ListLogsResponse { logs, next_page, headers, ..Default::default() })
 }

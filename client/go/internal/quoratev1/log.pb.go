@@ -3178,6 +3178,11 @@ type ListLogsResponse struct {
 	Headers []*ReadHeader `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
 	// Only with `allow_partial`: the groups that may have matching logs, but are left out. Sorted.
 	MissingGroups []uint32 `protobuf:"varint,4,rep,packed,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
+	// These three determine the group of any log: the number of groups, how many of them were added by splits, and the
+	// group that has taken over the logs of group 0, if any. All are 0 before release 0.10.0.
+	Groups        uint32 `protobuf:"varint,5,opt,name=groups,proto3" json:"groups,omitempty"`
+	Splits        uint32 `protobuf:"varint,6,opt,name=splits,proto3" json:"splits,omitempty"`
+	Heir          uint32 `protobuf:"varint,7,opt,name=heir,proto3" json:"heir,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3238,6 +3243,27 @@ func (x *ListLogsResponse) GetMissingGroups() []uint32 {
 		return x.MissingGroups
 	}
 	return nil
+}
+
+func (x *ListLogsResponse) GetGroups() uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return 0
+}
+
+func (x *ListLogsResponse) GetSplits() uint32 {
+	if x != nil {
+		return x.Splits
+	}
+	return 0
+}
+
+func (x *ListLogsResponse) GetHeir() uint32 {
+	if x != nil {
+		return x.Heir
+	}
+	return 0
 }
 
 type TrimLogRequest struct {
@@ -9051,12 +9077,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\rallow_partial\x18\x05 \x01(\bR\fallowPartial\x12\x1f\n" +
 	"\vskip_groups\x18\x06 \x03(\rR\n" +
 	"skipGroups\x12-\n" +
-	"\x12include_appendable\x18\a \x01(\bR\x11includeAppendable\"\xb1\x01\n" +
+	"\x12include_appendable\x18\a \x01(\bR\x11includeAppendable\"\xf5\x01\n" +
 	"\x10ListLogsResponse\x12'\n" +
 	"\x04logs\x18\x01 \x03(\v2\x13.quorate.v1.LogInfoR\x04logs\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x120\n" +
 	"\aheaders\x18\x03 \x03(\v2\x16.quorate.v1.ReadHeaderR\aheaders\x12%\n" +
-	"\x0emissing_groups\x18\x04 \x03(\rR\rmissingGroups\"\x80\x01\n" +
+	"\x0emissing_groups\x18\x04 \x03(\rR\rmissingGroups\x12\x16\n" +
+	"\x06groups\x18\x05 \x01(\rR\x06groups\x12\x16\n" +
+	"\x06splits\x18\x06 \x01(\rR\x06splits\x12\x12\n" +
+	"\x04heir\x18\a \x01(\rR\x04heir\"\x80\x01\n" +
 	"\x0eTrimLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rbefore_offset\x18\x02 \x01(\x04R\fbeforeOffset\x12%\n" +
