@@ -11,6 +11,8 @@ const MAX_MESSAGE_BYTES: usize = 2048;
 pub(crate) struct Refusal {
     pub error: ResponseError,
     pub message: String,
+    /// The partition's Raft group has no majority, while other groups work.
+    pub is_group_missing: bool,
 }
 
 impl Refusal {
@@ -18,7 +20,7 @@ impl Refusal {
         let mut message = message.into();
         let fits = |end: &usize| message.is_char_boundary(*end);
         message.truncate((0..=MAX_MESSAGE_BYTES).rev().find(fits).unwrap_or(0));
-        Self { error, message }
+        Self { error, message, is_group_missing: false }
     }
 
     /// For the field `error_code`.
@@ -60,7 +62,7 @@ impl From<Error> for Refusal {
             _ if error.is_retryable() => Kafka::RequestTimedOut,
             _ => Kafka::UnknownServerError,
         };
-        Self::new(code, error.message())
+        Self { is_group_missing: error.is_group_missing(), ..Self::new(code, error.message()) }
     }
 }
 

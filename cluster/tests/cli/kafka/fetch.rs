@@ -89,11 +89,11 @@ pub(super) fn request(name: &str, offsets: &[i64], partition_max_bytes: i32) -> 
     FetchRequest::default().with_topics(vec![wanted.with_partitions(partitions.collect())])
 }
 
-fn waiting(name: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest {
+pub fn waiting(name: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest {
     request(name, offsets, MIB).with_min_bytes(1).with_max_wait_ms(max_wait_ms)
 }
 
-pub(super) fn fetch(connection: &mut Connection, request: &FetchRequest) -> Vec<PartitionData> {
+pub fn fetch(connection: &mut Connection, request: &FetchRequest) -> Vec<PartitionData> {
     connection.send(12, request);
     receive(connection)
 }
@@ -111,7 +111,7 @@ fn error(data: &PartitionData) -> Option<ResponseError> {
 }
 
 #[track_caller]
-pub(super) fn records(data: &PartitionData) -> Vec<Record> {
+pub fn records(data: &PartitionData) -> Vec<Record> {
     assert_eq!(error(data), None);
     let batches = RecordBatchDecoder::decode_all(&mut data.records.clone().unwrap()).unwrap();
     batches.into_iter().flat_map(|batch| batch.records).collect()

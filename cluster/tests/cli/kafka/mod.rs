@@ -1,7 +1,7 @@
 //! `quorate gateway --kafka` with real nodes, through a minimal client. Real clients are in `services/kafka/clients`.
 
 mod connections;
-mod fetch;
+pub mod fetch;
 pub mod groups;
 pub mod harness;
 mod ids;

@@ -30,9 +30,10 @@ const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 /// The nodes raise `clock_wrong` at a minute.
 const DATE_TOLERANCE_MS: u64 = 90_000;
 
+#[derive(Clone)]
 pub(super) enum Connection {
     Sdk(Client),
-    Kafka(Box<KafkaUser>),
+    Kafka(Arc<tokio::sync::Mutex<KafkaUser>>),
 }
 
 /// The results of the calls to one group through one way.
@@ -91,6 +92,7 @@ impl Caller {
         match connection {
             Connection::Sdk(client) => self.append_and_read(client, value).await,
             Connection::Kafka(user) => {
+                let mut user = user.lock().await;
                 let produced = timeout(KAFKA_TIMEOUT, user.produce(&self.log, 0, value)).await;
                 produced.context("no answer")?.map(drop)
             }

@@ -29,6 +29,14 @@ pub(super) enum Way {
     Marker,
     Sdk,
     Kafka,
+    /// The requests for all groups take turns, as they do on one connection of a Kafka client.
+    SharedKafka,
+}
+
+impl Way {
+    pub(super) fn is_kafka(self) -> bool {
+        matches!(self, Self::Kafka | Self::SharedKafka)
+    }
 }
 
 impl fmt::Display for Way {
@@ -37,6 +45,7 @@ impl fmt::Display for Way {
             Self::Marker => "its leader",
             Self::Sdk => "the SDK",
             Self::Kafka => "Kafka",
+            Self::SharedKafka => "a Kafka client that uses all groups",
         })
     }
 }
@@ -107,17 +116,18 @@ impl Judge {
             _ => {}
         };
 
-        for way in [Way::Marker, Way::Sdk, Way::Kafka] {
+        for way in [Way::Marker, Way::Sdk, Way::Kafka, Way::SharedKafka] {
             let (waits, why) = match seen.served.get(&way) {
                 Some(Served::No(why)) => (is_owed, format!(" ({why})")),
                 _ => (false, String::new()),
             };
-            let limit = if way == Way::Kafka { limit + GATEWAY_LEASE } else { limit };
+            let limit = if way.is_kafka() { limit + GATEWAY_LEASE } else { limit };
             let outage = self.outages.entry(way).or_default().observe(waits, tick, limit);
             let what = format!("has a healthy majority, but served nothing through {way}");
             report(outage, "no-progress", format!("{what} for {limit:?}{why}"));
 
-            let is_stalled = waits && is_shielded && way != Way::Marker;
+            // A shared client waits until its gateway has found out that another group is missing.
+            let is_stalled = waits && is_shielded && matches!(way, Way::Sdk | Way::Kafka);
             let stall =
                 self.stalls.entry(way).or_default().observe(is_stalled, tick, LONGEST_STALL);
             let what = format!("has no fault, but served nothing through {way}");

@@ -109,7 +109,7 @@ impl Bystander {
         // The workloads check how gateways take over from each other.
         let mut gateways = self.world.gateways(self.number).into_iter().flat_map(|it| it.machines);
         if gateways.any(|gateway| !gateway.is_healthy()) {
-            served.remove(&Way::Kafka);
+            served.retain(|way, _| !way.is_kafka());
         }
 
         let leader = leader.ok();

@@ -90,15 +90,21 @@ impl Probes {
         let client = client(&self.world.site(self.site))?;
         // Gateways with two sites serve only one of them.
         let has_gateways = self.world.gateways(self.site).is_some() && !self.world.topology.follow;
+        let kafka = || -> Result<Connection> {
+            let user = KafkaUser::new(&self.world, self.site, PRINCIPAL)?;
+            Ok(Connection::Kafka(Arc::new(user.into())))
+        };
+        // Only placement lets one group fail alone.
+        let shared = (has_gateways && layout.heir() > 0).then(kafka).transpose()?;
         for group in (0..layout.groups()).filter(|group| layout.residue(*group).is_some()) {
             let mut names = (0..100_000).map(|number| format!("{LOGS}{}.{number}", self.site));
             let log = names.find(|name| layout.group_of(name) == group);
             let log = log.with_context(|| format!("no name leads to group {group}"))?;
             let mut ways = vec![(Way::Sdk, Connection::Sdk(client.clone()))];
             if has_gateways {
-                let user = KafkaUser::new(&self.world, self.site, PRINCIPAL)?;
-                ways.push((Way::Kafka, Connection::Kafka(Box::new(user))));
+                ways.push((Way::Kafka, kafka()?));
             }
+            ways.extend(shared.clone().map(|shared| (Way::SharedKafka, shared)));
             for (way, connection) in ways {
                 let tally = self.tallies.entry((group, way)).or_default().clone();
                 let caller = Caller::new(self.world.clone(), log.clone(), tally);
@@ -132,7 +138,7 @@ impl Probes {
 
 impl Drop for Probes {
     fn drop(&mut self) {
-        for way in [Way::Sdk, Way::Kafka] {
+        for way in [Way::Sdk, Way::Kafka, Way::SharedKafka] {
             let own = || self.tallies.iter().filter(|(key, _)| key.1 == way).map(|it| it.1.lock());
             let Some(longest) = own().map(|tally| tally.longest_wait).max() else { continue };
             let records: u64 = own().map(|tally| tally.records).sum();

@@ -25,6 +25,9 @@ use crate::call::Call;
 /// A request runs to its end even if its client has gone. An early empty answer is harmless.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 
+/// Only the next request finds out that a partition's group is back.
+const MAX_WAIT_IF_DOWN: Duration = Duration::from_millis(500);
+
 /// A waiting request uses its watches this often.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 
@@ -69,7 +72,7 @@ async fn fill(call: &Call, session: &mut Session, request: &FetchRequest) {
     let min_bytes = size(request.min_bytes);
     let max_wait = Duration::from_millis(size(request.max_wait_ms) as u64).min(MAX_WAIT);
     let began = Instant::now();
-    let deadline = began + max_wait;
+    let mut deadline = began + max_wait;
     // A watch hears of an append a moment after the producer does. That must not hide it from a request that won't wait.
     let never_waits = max_wait.is_zero() || min_bytes == 0;
     let freshness = Freshness { began, must_ask: never_waits };
@@ -80,15 +83,17 @@ async fn fill(call: &Call, session: &mut Session, request: &FetchRequest) {
         session.activate(Basis { request_version: call.version, topic_changes }, never_waits);
         let slots = &mut session.active[..];
         check(call, slots, &request.rack_id, freshness).await;
-        is_due |= Instant::now() >= deadline || slots.iter().any(Slot::is_turned_away);
+        if slots.iter().any(Slot::is_down) {
+            deadline = deadline.min(began + MAX_WAIT_IF_DOWN);
+        }
+        is_due |= Instant::now() >= deadline || slots.iter().any(Slot::is_urgent);
         if is_due {
             slots.iter_mut().for_each(|slot| slot.next = slot.offset);
         }
         let is_whole = slots.iter().all(|slot| slot.next == slot.offset);
         let gathered = gather(call, slots, size(request.max_bytes), freshness).await;
         counted += gathered.bytes;
-        is_due |=
-            counted >= min_bytes || gathered.is_full || slots.iter().any(Slot::is_turned_away);
+        is_due |= counted >= min_bytes || gathered.is_full || slots.iter().any(Slot::is_urgent);
         if is_due && is_whole {
             return;
         }

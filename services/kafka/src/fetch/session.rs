@@ -121,7 +121,7 @@ impl Session {
 
     /// Waits until a partition has news.
     pub async fn wait(&mut self) {
-        for slot in &mut self.active {
+        for slot in self.active.iter_mut().filter(|slot| !slot.is_down()) {
             slot.subscribe(&self.news);
         }
         self.news.wait().await;

@@ -93,9 +93,20 @@ impl Slot {
         self.limit.min(max_bytes).max(1)
     }
 
-    /// Whether the client has to learn at once that it gets no records here.
+    /// Whether the client gets no records here.
     pub fn is_turned_away(&self) -> bool {
         matches!(self.source, Some(Source::Redirected { .. } | Source::Refused(_)))
+    }
+
+    /// Whether its Raft group has no majority.
+    pub fn is_down(&self) -> bool {
+        matches!(&self.source, Some(Source::Refused(refusal)) if refusal.is_group_missing)
+    }
+
+    /// Whether the client has to learn at once that it is turned away. If the partition is down, the
+    /// client would only ask again, in a busy loop.
+    pub fn is_urgent(&self) -> bool {
+        self.is_turned_away() && !self.is_down()
     }
 
     pub fn watched(&self) -> Option<(&Log, &Arc<Watch>)> {

@@ -1,4 +1,4 @@
-//! Logs that don't answer, mostly because their Raft group is down.
+//! Logs that don't answer although the SDK's circuit breaker is closed, such as a mirror's copies without their source.
 //!
 //! A request that waits for one delays its other partitions, and all later requests of its connection. So requests wait
 //! only briefly for a stalled log. A task waits in their place, which ends the stall even if the log answers slowly.

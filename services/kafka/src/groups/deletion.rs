@@ -167,7 +167,7 @@ pub async fn keep_expiring(gateway: &Gateway, coordinator: &Coordinator) -> Infa
         for name in abandoned.into_iter().flatten() {
             if let Err(error) = expire(gateway, coordinator, &name).await {
                 gateway.report(&format!("can't delete the unused group {name:?} yet: {error}"));
-                if error == Error::NotCoordinator {
+                if matches!(error, Error::NotCoordinator | Error::CoordinatorLoadInProgress) {
                     break;
                 }
             }

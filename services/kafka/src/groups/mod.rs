@@ -22,7 +22,7 @@
 //! | `partitions` | one call for each of many partitions |
 //!
 //! Every temporary failure is answered with `NOT_COORDINATOR`, because it is the only error that all clients retry in
-//! all of these requests.
+//! all of these requests. Only a partition whose Raft group is missing gets `COORDINATOR_LOAD_IN_PROGRESS`.
 
 mod access;
 mod commit;

@@ -48,7 +48,10 @@ pub fn all_of(topics: &BTreeMap<String, i32>) -> Vec<(&str, i32)> {
 
 /// The code for a partition in an answer about offsets, where clients don't retry the temporary errors of topics.
 pub fn error(refusal: impl Into<Refusal>) -> Error {
-    match refusal.into().error {
+    let refusal = refusal.into();
+    match refusal.error {
+        // The client keeps its coordinator, and so its heartbeats and other partitions continue.
+        _ if refusal.is_group_missing => Error::CoordinatorLoadInProgress,
         error @ (Error::UnknownTopicOrPartition | Error::UnknownTopicId) => error,
         error if error.is_retriable() => Error::NotCoordinator,
         error => error,

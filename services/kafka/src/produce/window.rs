@@ -255,6 +255,7 @@ impl Window {
             Kind::Invalid => ResponseError::InvalidRecord,
             // If they end a stream, they are marked as retryable.
             Kind::NotAuthenticated | Kind::NotAllowed => ResponseError::TopicAuthorizationFailed,
+            _ if error.is_group_missing() => ResponseError::NotEnoughReplicas,
             _ if error.is_retryable() => return None,
             Kind::ReadOnly if self.has_switched => ResponseError::NotLeaderOrFollower,
             _ => return Some(error.clone().into()),
@@ -377,6 +378,7 @@ fn in_doubt(refusal: Refusal) -> Refusal {
         _ => Refusal {
             error: ResponseError::RequestTimedOut,
             message: format!("the batch may have been appended; {}", refusal.message),
+            ..refusal
         },
     }
 }

@@ -134,7 +134,8 @@ impl Callers {
         let known = self.known.lock().get(&key).filter(is_valid).cloned();
         let client = match &known {
             Some(login) => login.caller.client.clone(),
-            None => self.client(credentials)?,
+            // A connection's answers keep their order, so a request that waits delays all partitions.
+            None => self.client(credentials)?.with_circuit_breaker(true),
         };
         let who = match (client.who_am_i().await, known) {
             (Ok(who), _) => who,

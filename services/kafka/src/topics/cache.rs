@@ -14,6 +14,7 @@ use super::{
     each::before,
     find,
     ids::{Directory, topic_id},
+    survey::find_if_down,
     topics_of,
 };
 use crate::{call::Call, codec::Rules, refusal::Refusal, scans::Scans};
@@ -107,6 +108,8 @@ struct State {
     last: Option<Lookup>,
     /// From the last lookup that the cluster answered.
     known: Option<Summary>,
+    /// When a surviving replica was last asked instead.
+    asked_survivor: Option<Instant>,
     /// By the incarnation of the first log, and the index.
     logs: HashMap<(u64, u32), Arc<OnceCell<Log>>>,
 }
@@ -152,6 +155,30 @@ impl View {
         }
         state.last = Some(Lookup { began, ended: Instant::now(), result: result.clone() });
         result
+    }
+
+    /// Like [`Self::refresh_or_recall`]. If the caller first uses the topic while the group of its first
+    /// log is down, a surviving replica has the last known state. The other partitions need that.
+    async fn look_up(&self, call: &Call, topic: &str, index: i32) -> Result<Summary, Refusal> {
+        let refusal = match self.refresh_or_recall(index, find(call, topic)).await {
+            Err(refusal) if is_outage(&refusal) && self.should_ask_survivor() => refusal,
+            found => return found,
+        };
+        let survived = find_if_down(call, topic).await;
+        let survived = survived.filter(|topic| copies::check_restored(&topic.log).is_ok());
+        let mut state = self.state.lock();
+        state.asked_survivor = Some(Instant::now());
+        let is_still_down = |last: &Lookup| last.result.as_ref().is_err_and(is_outage);
+        if state.known.is_none() && state.last.as_ref().is_some_and(is_still_down) {
+            state.known = survived.as_ref().map(Summary::of);
+        }
+        state.known.clone().filter(|known| index < known.partitions).ok_or(refusal)
+    }
+
+    /// Asking takes a while if no replica has survived.
+    fn should_ask_survivor(&self) -> bool {
+        let state = self.state.lock();
+        state.known.is_none() && state.asked_survivor.is_none_or(|at| at.elapsed() >= MAX_AGE)
     }
 
     /// Like [`Self::refresh`], but during an outage the last known state, if it has the partition `index`.
@@ -218,7 +245,7 @@ impl Topics {
         let Summary { id, partitions, first, .. } = match view.recent() {
             Some(recent) if index < recent.partitions => recent,
             // Boxed, so that a lookup that is answered from the cache is a small future.
-            _ => Box::pin(view.refresh_or_recall(index, find(call, topic))).await?,
+            _ => Box::pin(view.look_up(call, topic, index)).await?,
         };
         let index = check_index(topic, partitions.cast_unsigned(), index.into())?;
         let Some(id) = id.filter(|_| index > 0) else { return Ok(first) };
@@ -260,8 +287,7 @@ impl Topics {
 
     /// The topic as it is now, or during an outage as it was last known.
     pub(super) async fn current(&self, call: &Call, topic: &str) -> Result<Summary, Refusal> {
-        let find = find(call, topic);
-        let found = self.view(call, topic)?.refresh_or_recall(0, find).await?;
+        let found = self.view(call, topic)?.look_up(call, topic, 0).await?;
         self.directory.note(found.first.topic_id, topic);
         Ok(found)
     }

@@ -59,7 +59,7 @@ impl Topics {
             Err(refusal) if refusal.error == ResponseError::UnknownTopicOrPartition => {
                 Err(unknown_id(id))
             }
-            Err(Refusal { error, message }) => {
+            Err(Refusal { error, message, is_group_missing }) => {
                 let quoted = format!("{:?}", name.as_str());
                 let message = match error {
                     ResponseError::TopicAuthorizationFailed => {
@@ -67,7 +67,7 @@ impl Topics {
                     }
                     _ => message.replace(&quoted, &id.to_string()),
                 };
-                Err(Refusal::new(error, message))
+                Err(Refusal { is_group_missing, ..Refusal::new(error, message) })
             }
         }
     }

@@ -180,7 +180,7 @@ impl Directory {
         let client = call.caller.client.with_timeout(PAGE_TIMEOUT);
         let began = Instant::now();
         // Any replica will do for a name, also without a majority. Only a miss needs proof.
-        self.list_at(&client, id, &Consistency::eventual()).await?;
+        self.list_at(&client.with_circuit_breaker(false), id, &Consistency::eventual()).await?;
         if self.get(id).is_some() {
             return Ok(());
         }

@@ -209,6 +209,7 @@ async fn all(call: &Call, later: &mut Later) -> Result<Vec<Found>, Refusal> {
         later.is_partial = true;
         let groups = missing.as_ref().map_or("the cluster".to_owned(), name_groups);
         let is_missing = |group| missing.as_ref().is_none_or(|missing| missing.contains(&group));
+        let client = client.with_circuit_breaker(false);
         let lost =
             add_topics(&client, &Consistency::eventual(), is_missing, &mut topics, later).await?;
         if lost.into_iter().any(is_missing) {
