@@ -239,8 +239,10 @@ async fn send(shared: Arc<Shared>, log: String, route: Route, probe: Probe) {
     };
     // A refusal without a header proves no freshness, and the nearest replica would get every read again.
     let needs_proof = route == Route::Nearest && replicas::bound(&required).is_some();
-    let answered = answered && (header.is_some() || !needs_proof);
     let routing = shared.routing_of(&endpoint);
+    if answered && header.is_none() && needs_proof {
+        return routing.repeat_probe(&endpoint);
+    }
     if answered {
         // A refusal may have no header, for example after a call that names no log.
         if let Some(header) = &header {

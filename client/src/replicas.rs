@@ -390,6 +390,13 @@ impl Replicas {
         }
     }
 
+    /// Ends a probe without a result, so it is still due.
+    pub(crate) fn repeat_probe(&mut self, endpoint: &Endpoint) {
+        if let Some(replica) = self.get(endpoint) {
+            replica.probing = false;
+        }
+    }
+
     /// Records the result of a probe: the round trip, or `None` if it failed.
     pub(crate) fn probed(
         &mut self,

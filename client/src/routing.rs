@@ -254,6 +254,11 @@ impl Routing {
         self.state().replicas.located(endpoint, zone);
     }
 
+    /// Ends a probe that has shown nothing. The next read sends another.
+    pub(crate) fn repeat_probe(&self, endpoint: &Endpoint) {
+        self.state().replicas.repeat_probe(endpoint);
+    }
+
     /// Records the result of a probe.
     pub(crate) fn probed(&self, endpoint: &Endpoint, outcome: Option<Duration>) {
         let (now, random) = (runtime::now(), runtime::random());

@@ -115,6 +115,28 @@ async fn a_call_that_names_no_log_does_not_hide_the_zones() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_that_name_no_log_do_not_keep_the_nearest_replica_ejected() {
+    let replicas = Replicas::new();
+    replicas.set(1, |replica| replica.zone = "eu-1");
+    let client = replicas.builder().route(Route::Nearest).zone("eu-1").build().unwrap();
+    let read = async || {
+        let (_, header) = client.describe_log("l", &Consistency::linearizable()).await.unwrap();
+        sleep(ms(100)).await;
+        header.served_by
+    };
+    read().await;
+    replicas.set(1, |replica| replica.down = true);
+    assert_ne!(read().await, 1);
+    replicas.set(1, |replica| replica.down = false);
+    for _ in 0..200 {
+        client.who_am_i().await.unwrap_err();
+        sleep(ms(100)).await;
+    }
+    read().await;
+    assert_eq!(read().await, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_least_loaded_has_the_fewest_unanswered() {
     let replicas = Replicas::new();
     (0..3).for_each(|n| replicas.set(n, |replica| replica.delay = ms(10)));
