@@ -28,6 +28,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // `bytes` fields become reference-counted slices of the received message, without a copy.
         .bytes(".")
+        // These are large, and would enlarge every small read.
+        .boxed(".quorate.v1.TaggedRead.call")
+        .boxed(".quorate.v1.ReadAnswer.result.call")
         .codec_path("crate::codec::Presized")
         .compile_fds(descriptors)?;
     for file in FILES {

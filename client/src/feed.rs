@@ -21,7 +21,7 @@ use crate::{
     logs::present,
     retry::Hints,
     runtime::{self, Moment},
-    shared_tails::{SharedTail, SharedTails},
+    shared_tails::{Renewal, SharedTail},
     slow_line,
     transport::{Answers, Endpoint},
     waiting::FailedAttempts,
@@ -70,7 +70,7 @@ impl Source {
     async fn next_within(&mut self, limit: Duration) -> Option<Option<Result<ReadResponse>>> {
         match self {
             Self::Call(stream, arrival) => arrival::next(unlocked(stream), arrival, limit).await,
-            Self::Shared(tail) => runtime::timeout(limit, tail.next()).await,
+            Self::Shared(tail) => tail.next_within(limit).await,
         }
     }
 
@@ -122,15 +122,12 @@ impl Feed {
     ) -> BoxFuture<'a, Result<(Self, wire::ReadHeader, ReadResponse)>> {
         Box::pin(async move {
             let call = Call::read(request.rpc(), log, requested);
-            let (Began { stream, header, first, requested_at: since }, endpoint) =
-                client
-                    .call_unboxed(call, |transport, to, timeout| {
-                        let request = request.clone();
-                        async move {
-                            begin(&client.shared.tails, &transport, &to, request, timeout).await
-                        }
-                    })
-                    .await?;
+            let (Began { stream, header, first, requested_at: since }, endpoint) = client
+                .call_unboxed(call, |transport, to, timeout| {
+                    let request = request.clone();
+                    async move { begin(client, &transport, &to, request, timeout).await }
+                })
+                .await?;
             let feed = Self {
                 load: Some(Load::at(client, &endpoint)),
                 client: client.clone(),
@@ -161,6 +158,14 @@ impl Feed {
     /// The last message arrived after this moment.
     pub(crate) fn came_after(&self) -> Moment {
         self.came_after
+    }
+
+    /// That of the last header, while its stream is open.
+    pub(crate) fn renewal(&self) -> Option<&Renewal> {
+        match self.stream.as_ref()? {
+            Source::Shared(tail) => tail.renewal(),
+            Source::Call(..) => None,
+        }
     }
 
     /// Whether it is open, on a stream of shared tails.
@@ -289,9 +294,7 @@ impl Feed {
             self.client.steer(&call, &mut self.endpoint)?;
             let transport = self.client.shared.transport_to(&self.endpoint).clone();
             let timeout = self.client.timeout().min(self.idle);
-            let began =
-                begin(&self.client.shared.tails, &transport, &self.endpoint, request, timeout)
-                    .await?;
+            let began = begin(&self.client, &transport, &self.endpoint, request, timeout).await?;
             let Began { stream, header, first, requested_at } = began;
             self.came_after = requested_at;
             tracing::debug!(log = self.log, endpoint = %self.endpoint, "a read stream is resumed");
@@ -313,12 +316,18 @@ struct Began {
 }
 
 async fn begin(
-    tails: &SharedTails,
+    client: &Client,
     transport: &Arc<dyn crate::Transport>,
     to: &Endpoint,
-    request: StreamRequest,
+    mut request: StreamRequest,
     timeout: Duration,
 ) -> Result<Began> {
+    if let StreamRequest::Tail { request, .. } = &mut request {
+        // A tail moves to another site, or back to its zone, only at a header.
+        request.accepts_proofs &=
+            !client.follows_sites() && !client.shared.routing_of(to).is_outside_zone(to);
+    }
+    let tails = &client.shared.tails;
     let requested_at = Moment::now();
     let required = Required::by(match &request {
         StreamRequest::Read(request) => request.consistency.as_ref(),

@@ -207,6 +207,7 @@ pub use replicas::Route;
 pub use retention::{OnFull, Retained, Retention, RetentionPolicy};
 pub use retry::RetryPolicy;
 pub use session::{BadSession, Session, SessionToken};
+pub use shared_tails::Renewal;
 pub use stored::{ReadBatch, ReadRecord, ReadRecords};
 pub use tailer::{OnTrimmed, Tail, TailEvent, Tailer};
 pub use transport::{Answers, Endpoint, GrpcTransport, Requests, Transport};

@@ -108,8 +108,7 @@ impl AppendPipe {
         let began = self.failing_since.unwrap_or_else(runtime::now);
         AppendAttempt(Box::pin(async move {
             let answer = pin!(attempt.answer(&log, ANSWER_TIMEOUT));
-            let answer =
-                client.unless_missing(&append_to(&log), &to, began, answer).await.flatten();
+            let answer = client.unless_missing(&append_to(&log), &to, began, answer).await?;
             drop(unanswered);
             Appended::from_wire(answer.map_err(|error| review(&client, &log, error))?)
         }))

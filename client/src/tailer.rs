@@ -15,6 +15,7 @@ use crate::{
     read_progress::{ReadProgress, Start},
     runtime::Moment,
     session::{Reading, Session},
+    shared_tails::Renewal,
     stored::{ReadBatch, packings},
     table::{KeyFilter, Row},
     transport::Endpoint,
@@ -51,6 +52,7 @@ pub struct Tail {
     filter: Option<KeyFilter>,
     offsets_only: bool,
     shared: bool,
+    accepts_proofs: bool,
 }
 
 impl Client {
@@ -85,6 +87,7 @@ impl Client {
             filter: None,
             offsets_only: false,
             shared: false,
+            accepts_proofs: false,
         }
     }
 }
@@ -172,6 +175,14 @@ impl Tail {
         self
     }
 
+    /// Like [`Self::shared`], but a linearizable tail may return no headers while its log doesn't change.
+    /// One proof for all such tails of a Raft group then keeps [`Tailer::age`] low, so idle logs cost
+    /// almost nothing.
+    pub fn shared_with_proofs(mut self) -> Self {
+        self.accepts_proofs = true;
+        self.shared()
+    }
+
     /// Reads from this node only. A broken stream is then an error.
     pub fn at(mut self, endpoint: &Endpoint) -> Self {
         self.client = self.client.pinned_to(endpoint);
@@ -230,6 +241,7 @@ impl Tail {
                 filter: self.filter.take().map(KeyFilter::into_wire),
                 offsets_only: self.offsets_only,
                 packings: packings(self.keep_kafka_batches),
+                accepts_proofs: self.accepts_proofs,
             };
             let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
             let (feed, header, first) = loop {
@@ -356,8 +368,17 @@ impl Tailer {
     /// node wrote it.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
+        if let Some(renewed) = self.renewal().and_then(Renewal::age) {
+            return Some(renewed);
+        }
         let stated = Duration::from_millis(self.header.age_ms?);
         Some(stated.saturating_add(self.header_since.until(&Moment::now())))
+    }
+
+    /// Returns what renews the newest header, if the tail has gone [quiet](Tail::shared_with_proofs) with it.
+    #[must_use]
+    pub fn renewal(&self) -> Option<&Renewal> {
+        self.feed.renewal()
     }
 
     /// Returns the offset of the next record, where a later tail can continue. `None` if the tail

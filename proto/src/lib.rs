@@ -21,6 +21,7 @@ pub mod route;
 mod runners;
 pub mod services;
 pub mod sites;
+mod small_call;
 pub mod stopping;
 mod tables;
 pub mod time;
@@ -83,6 +84,17 @@ pub const TIMEOUT_AFTER_ARRIVAL: &str = "quorate-timeout";
 
 /// A header of the response to `AppendStream`. It means the same as `accepts_packed`, and arrives before any answer.
 pub const ACCEPTS_PACKED: &str = "quorate-accepts-packed";
+
+/// A header of the response to `ReadMany`: the stream accepts `TaggedRead.call`.
+pub const ACCEPTS_CALLS: &str = "quorate-accepts-calls";
+
+impl v1::LogInfo {
+    /// What the rows of a table add to its size, including a topic's replaced values.
+    #[must_use]
+    pub fn row_bytes(&self) -> u64 {
+        self.table.as_ref().map_or(0, |table| table.bytes + table.replaced_bytes)
+    }
+}
 
 /// The credit with which each tail of a `TailMany` stream starts.
 pub const TAIL_CREDIT_BYTES: u32 = 1024 * 1024;

@@ -51,7 +51,8 @@ pub fn main() -> ! {
             print(&exit.stdout);
             // The reader may have closed the pipe.
             let _ = std::io::stderr().write_all(exit.stderr.as_bytes());
-            end(exit.code)
+            // No other thread runs, so the exit handlers are safe. One prints the allocator's statistics.
+            process::exit(i32::from(exit.code.code()))
         }
     }
 }

@@ -29,11 +29,12 @@
 //! | lane     | `W` id of a link, lane                                          | run and sequence; or unconfirmed appends |
 //! | fork     | `F` name of a log                                               | [`crate::mirror::Fork`]      |
 //! | own      | `O` incarnation, name of a cursor that was created on a copy    | empty                        |
-//! | row      | `Y` incarnation, key                                            | [`crate::table::Row`]        |
-//! | row      | `Z` incarnation, offset                                         | the key of that row          |
+//! | row      | `Y` incarnation, key                                            | a [`crate::table::Row`], or its head |
+//! | row      | `^` incarnation, key                                            | the same for a deletion      |
+//! | row      | `Z` incarnation, offset                                         | the key of that row, or its record |
 //! | row      | `[` incarnation, deadline, offset                               | empty                        |
 //! | rows due | `r` time, incarnation                                           | empty                        |
-//! | replaced | `\` incarnation, offset                                         | a topic's replaced row       |
+//! | replaced | `\` incarnation, offset                                         | a topic's replaced row, or its head |
 //! | replaced | `]` incarnation, the offset of its successor, offset            | empty                        |
 //! | step due | `c` time, incarnation                                           | empty                        |
 //! | stretch  | `S` incarnation, the offset at which it ends                    | its latest record time, i64  |
@@ -125,8 +126,11 @@ pub const ROWS_DUE: u8 = b'r';
 pub const REPLACED_ROW: u8 = b'\\';
 /// The same rows by the offsets of their successors.
 pub const SUCCESSOR: u8 = b']';
+/// The deletions that tables remember, by key. Scans by key never pass them.
+pub const DELETION: u8 = b'^';
 /// All that a user's table stores in addition to its log, in ascending order.
-pub const OF_TABLE: [u8; 5] = [ROW, ROW_BY_OFFSET, ROW_BY_DEADLINE, REPLACED_ROW, SUCCESSOR];
+pub const OF_TABLE: [u8; 6] =
+    [ROW, ROW_BY_OFFSET, ROW_BY_DEADLINE, REPLACED_ROW, SUCCESSOR, DELETION];
 /// Table of users' tables by when their next step of compaction is due.
 pub const COMPACTION_DUE: u8 = b'c';
 /// Table of the stretches in the index of record times.
@@ -358,6 +362,14 @@ pub fn parse_fork(key: &[u8]) -> Result<&str, Malformed> {
 #[must_use]
 pub fn row(incarnation: Incarnation, of: &[u8]) -> Key {
     let mut key = key(ROW, [incarnation.0]);
+    key.extend_from_slice(of);
+    key
+}
+
+/// Key of a deletion that a table remembers.
+#[must_use]
+pub fn deletion(incarnation: Incarnation, of: &[u8]) -> Key {
+    let mut key = key(DELETION, [incarnation.0]);
     key.extend_from_slice(of);
     key
 }

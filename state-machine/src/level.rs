@@ -205,6 +205,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Part, 4, FormatLevel::SAFEGUARDS), // packed, or with a sent size
     (Form::Log, 15, FormatLevel::SERVICE),    // how it ages, then another form
     (Form::Placeholders, 1, FormatLevel::SERVICE),
+    (Form::Row, 2, FormatLevel::SERVICE), // only its head
 ];
 
 /// The meaning of a number.
@@ -302,9 +303,9 @@ mod tests {
                 crate::archive::row::decode(Some(&bytes)).err().map(|why| why.to_string())
             }
             Form::Links => crate::mirror::Link::decode_all(&bytes).err().map(|why| why.to_string()),
-            Form::Row => {
-                crate::table::Row::decode(&bytes.to_vec().into()).err().map(|why| why.to_string())
-            }
+            Form::Row => crate::table::head::RowHead::decode(&bytes.to_vec().into(), &[], false)
+                .err()
+                .map(|why| why.to_string()),
             Form::JointStep => {
                 match crate::split::joint::refusal(Some(&bytes), &Default::default()) {
                     Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),

@@ -182,6 +182,8 @@ pub struct LogDescription {
     pub stored_bytes: u64,
     /// The same batches as they were sent, if the log's retention counts that size.
     pub sent_bytes: Option<u64>,
+    /// Kafka's producers have saved over a quarter of all its bytes by compression.
+    pub sent_compressed: bool,
     /// Number of producers that it remembers.
     pub producers: u64,
     /// The level of reads that don't ask for one; `None` for the cluster's default.

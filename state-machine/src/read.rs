@@ -14,6 +14,7 @@ mod lost;
 mod old_rows;
 mod record_times;
 mod rescue;
+mod row_check;
 mod rows;
 mod shares;
 mod stored_rows;
@@ -30,7 +31,8 @@ pub use self::{
     lag::{CursorLag, LaggingCursors},
     lost::{Holding, Loss},
     old_rows::OldRowKey,
-    rows::{RowCheck, RowPage},
+    row_check::RowCheck,
+    rows::RowPage,
     stored_rows::{StoredRow, Sums},
 };
 use crate::{

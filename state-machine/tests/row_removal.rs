@@ -119,12 +119,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn exactly_the_expired_or_selected_rows_get_a_deletion(steps in vec(a_step(), 0..30)) {
+    fn exactly_the_expired_or_selected_rows_get_a_deletion(
+        steps in vec(a_step(), 0..30),
+        upgrade_at in 0..20_usize,
+    ) {
         let mut default = 20;
         let mut group = table(Some(default));
         let mut model = BTreeMap::new();
         let mut now = NOW;
-        for step in steps {
+        for (number, step) in steps.into_iter().enumerate() {
+            if number == upgrade_at {
+                let upgrade = RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() };
+                group.run_at(upgrade, now).unwrap();
+            }
             let keys_and_end = model.len() as u64 + group.log().next_offset.0;
             let removes = matches!(step, Step::Expire | Step::DeletePrefix(_));
             match step {

@@ -98,15 +98,15 @@ pub(super) fn rows(group: &Group) -> Vec<Row> {
         next = page.next;
     }
     assert!(by_key.is_sorted_by(|a, b| a.key < b.key));
-    assert!(by_key.iter().all(|row| reader.row(&log, &row.key).unwrap().as_ref() == Some(row)));
     by_key.sort_by_key(|row| row.offset);
-    let all = (Offset(0), log.next_offset);
-    assert_eq!(reader.rows_by_offset(&log, all, (1000, 1 << 20)).unwrap(), by_key);
-    let live = || by_key.iter().filter(|row| !row.deleted);
+    let all = reader.rows_by_offset(&log, (Offset(0), log.next_offset), (1000, 1 << 20)).unwrap();
+    assert!(all.iter().all(|row| reader.row(&log, &row.key).unwrap().as_ref() == Some(row)));
+    let live = || all.iter().filter(|row| !row.deleted);
+    assert_eq!(live().cloned().collect::<Vec<_>>(), by_key);
     let (table, bytes) = (log.table.unwrap(), live().map(|row| row.record.len() as u64).sum());
     assert_eq!((table.keys, table.bytes), (live().count() as u64, bytes));
     check(group).unwrap();
-    by_key
+    all
 }
 
 /// Such as `a@3 -b@4`.

@@ -18,7 +18,10 @@ use quorate_proto::{
 };
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
-use super::{MAX_REQUEST_BYTES, ended};
+use super::{
+    MAX_REQUEST_BYTES, ended,
+    renewal::{Renewal, Renewals},
+};
 use crate::{
     arrival::{self, Arrival},
     errors::{Error, Result},
@@ -53,6 +56,8 @@ pub(super) struct Received {
     pub message: ReadResponse,
     pub cost_bytes: u32,
     pub came_after: Moment,
+    /// Set if the tail is quiet after this message.
+    pub renewal: Option<Renewal>,
 }
 
 /// The messages of the stream, each with a moment before its arrival.
@@ -66,7 +71,8 @@ pub(super) async fn run(
     refused: Arc<OnceLock<Instant>>,
 ) {
     let (requests, unsent) = mpsc::unbounded_channel();
-    let mut driver = Driver { to, commands, requests, inboxes: BTreeMap::new() };
+    let mut driver =
+        Driver { to, commands, requests, inboxes: BTreeMap::new(), renewals: Renewals::default() };
     match driver.serve(&*transport, unsent).await {
         Ok(rest) => {
             driver.end(Error::behind()).await;
@@ -88,6 +94,7 @@ struct Driver {
     commands: UnboundedReceiver<Command>,
     requests: UnboundedSender<wire::TailManyRequest>,
     inboxes: BTreeMap<u64, Inbox>,
+    renewals: Renewals,
 }
 
 impl Driver {
@@ -131,6 +138,7 @@ impl Driver {
                 Some(Command::Credit(credit)) => request.credits.push(credit),
                 Some(Command::Close(tag)) => {
                     self.inboxes.remove(&tag);
+                    self.renewals.end(tag);
                     request.close.push(tag);
                 }
                 None => break,
@@ -143,18 +151,26 @@ impl Driver {
         let _ = self.requests.send(request);
     }
 
-    fn deliver(&self, answer: wire::TailAnswer, came_after: Moment) {
+    fn deliver(&mut self, answer: wire::TailAnswer, came_after: Moment) {
         let wire::TailAnswer { tag, result, cost_bytes } = answer;
-        // The answer may have crossed the request that closed its tail.
-        let Some(inbox) = self.inboxes.get(&tag) else { return };
+        let mut quiet_in = None;
         let message = match result {
+            Some(Answer::Proof(proof)) => return self.renewals.accept(&proof, came_after),
+            Some(Answer::Quiet(message)) => {
+                quiet_in = message.header.as_ref().map(|header| header.group);
+                Ok(copy(&message))
+            }
             Some(Answer::Ok(message)) if cost_bytes < COPIED_BYTES => Ok(copy(&message)),
             Some(Answer::Ok(message)) => Ok(message),
             Some(Answer::Error(detail)) => Err(Error::from_detail(detail).at(self.to.as_str())),
             None => Err(Error::corrupt("a tail's answer has no result").at(self.to.as_str())),
         };
+        // The answer may have crossed the request that closed its tail.
+        let Some(inbox) = self.inboxes.get(&tag) else { return };
+        self.renewals.end(tag);
+        let renewal = quiet_in.map(|group| self.renewals.begin(tag, group));
         let received =
-            message.map(|message| Box::new(Received { message, cost_bytes, came_after }));
+            message.map(|message| Box::new(Received { message, cost_bytes, came_after, renewal }));
         // The tail may just have been dropped.
         let _ = inbox.send(received);
     }

@@ -5,6 +5,7 @@
 //! owner has taken, so the node pauses a tail that isn't read, and its queue here is bounded.
 
 mod driver;
+mod renewal;
 
 use std::{
     collections::BTreeMap,
@@ -23,6 +24,7 @@ use quorate_proto::{
 use tokio::sync::mpsc;
 
 use self::driver::{Command, Received};
+pub use self::renewal::Renewal;
 use crate::{
     errors::{Effect, Error, ErrorKind, Result},
     runtime::{self, Instant, Moment},
@@ -110,7 +112,7 @@ impl NodeStream {
         let tail = Box::new(wire::TaggedTail { tag, tail: Some(request.clone()) });
         self.commands.send(Command::Open(tail, inbox)).ok()?;
         let commands = self.commands.clone();
-        Some(SharedTail { tag, commands, received, taken_bytes: 0, came_after })
+        Some(SharedTail { tag, commands, received, taken_bytes: 0, came_after, renewal: None })
     }
 }
 
@@ -126,6 +128,8 @@ pub(crate) struct SharedTail {
     /// The cost of the messages for which no credit has been returned.
     taken_bytes: u32,
     came_after: Moment,
+    /// That of the last header that was taken.
+    renewal: Option<Renewal>,
 }
 
 impl SharedTail {
@@ -134,8 +138,32 @@ impl SharedTail {
         self.came_after
     }
 
+    pub(crate) fn renewal(&self) -> Option<&Renewal> {
+        self.renewal.as_ref()
+    }
+
+    /// The next item, or `None` if neither one nor a proof has come for `limit`. Cancel safe.
+    pub(crate) async fn next_within(
+        &mut self,
+        limit: Duration,
+    ) -> Option<Option<Result<ReadResponse>>> {
+        let mut left = limit;
+        loop {
+            if let Some(item) = runtime::timeout(left, self.next()).await {
+                return Some(item);
+            }
+            left = limit.saturating_sub(self.renewal()?.received()?.elapsed());
+            if left.is_zero() {
+                return None;
+            }
+        }
+    }
+
     fn accept(&mut self, received: Received) -> ReadResponse {
         self.came_after = received.came_after;
+        if received.message.header.is_some() {
+            self.renewal = received.renewal;
+        }
         self.taken_bytes = self.taken_bytes.saturating_add(received.cost_bytes);
         if self.taken_bytes >= CREDIT_STEP_BYTES {
             let bytes = std::mem::take(&mut self.taken_bytes);

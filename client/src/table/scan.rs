@@ -102,6 +102,12 @@ impl Scan {
         self
     }
 
+    /// Ends a scan [by offset](Self::from_offset) at the log's start. Nodes before 0.10.0 ignore this.
+    pub fn compacted_only(mut self) -> Self {
+        self.request.compacted_only = true;
+        self
+    }
+
     /// Sets how fresh the answer must be. Default: the table's own level, or linearizable if it has
     /// none; in a session, eventual.
     pub fn consistency(mut self, consistency: Consistency) -> Self {

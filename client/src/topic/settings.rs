@@ -275,8 +275,8 @@ impl Settings {
                 defaults.value(name).clone_into(value);
             }
         }
-        // Tables store plain batches, and so do records without their producer's times.
-        let is_plain = self.compacts() || self.value(TIMESTAMP_TYPE) == "LogAppendTime";
+        // Records without their producer's times are stored plain. Gateways compress only those of tables.
+        let is_plain = !self.compacts() && self.value(TIMESTAMP_TYPE) == "LogAppendTime";
         if is_plain && self.value(COMPRESSION_TYPE) != "producer" {
             self.0.insert(COMPRESSION_TYPE, "uncompressed".to_owned());
         }

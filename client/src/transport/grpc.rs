@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt, future::BoxFuture};
 use prost::Message;
 use quorate_proto::{
     ACCEPTS_PACKED, TIMEOUT_AFTER_ARRIVAL,
@@ -45,7 +45,25 @@ pub struct GrpcTransport {
     guard: Arc<Guard>,
     /// `None`: each read is a separate call.
     lanes: Option<lane::Lanes>,
+    /// Each call that could use a lane has a clone while it is in flight.
+    small_calls: Arc<()>,
     packer: Packer,
+}
+
+/// Returns from the calling function if the node's lane has answered the request. A call that is
+/// alone gains nothing there, and stays an ordinary one.
+macro_rules! try_lane {
+    ($transport:ident, $variant:ident($request:ident), $to:ident, $timeout:ident) => {
+        let in_flight = $transport.small_calls.clone();
+        if Arc::strong_count(&in_flight) > 2 {
+            let request = wire::small_call::Request::$variant($request.clone());
+            match $transport.call_on_lane($to, request, $timeout).await? {
+                Some(wire::small_answer::Response::$variant(answer)) => return Ok(answer),
+                Some(_) => return Err(lane::without_result($to)),
+                None => {}
+            }
+        }
+    };
 }
 
 impl GrpcTransport {
@@ -64,7 +82,13 @@ impl GrpcTransport {
     ) -> Self {
         let connections = Arc::new(Connections::new(connect_timeout, security));
         let guard = Arc::new(Guard::new(connections.clone(), configured));
-        Self { connections, guard, lanes: Some(lane::Lanes::default()), packer: Packer::new(true) }
+        Self {
+            connections,
+            guard,
+            lanes: Some(lane::Lanes::default()),
+            small_calls: Arc::default(),
+            packer: Packer::new(true),
+        }
     }
 
     /// See [`ClientBuilder::remembered_endpoints`](crate::ClientBuilder::remembered_endpoints).
@@ -114,8 +138,7 @@ impl GrpcTransport {
     /// Tells the node how long the caller waits. gRPC's own timeout includes the transfer, and the
     /// libraries at both ends enforce it, so a request that may travel for long has another header.
     fn timed<T: Message>(&self, to: &Endpoint, message: T, timeout: Duration) -> Request<T> {
-        let may_be_slow = message.encoded_len() >= LARGE_REQUEST_BYTES
-            || self.since_progress(to).is_some_and(|since| since < timeout);
+        let may_be_slow = message.encoded_len() >= LARGE_REQUEST_BYTES || self.is_slow(to, timeout);
         let mut request = Request::new(message);
         request.set_timeout(timeout);
         if may_be_slow && let Some(value) = request.metadata_mut().remove("grpc-timeout") {
@@ -151,6 +174,32 @@ impl GrpcTransport {
         answer.map_err(|error| shown.check_refusal(error))
     }
 
+    /// `None`: it has had no effect, and needs a call of its own.
+    fn call_on_lane<'a>(
+        &'a self,
+        to: &'a Endpoint,
+        request: wire::small_call::Request,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Option<wire::small_answer::Response>>> {
+        let call = Box::new(wire::SmallCall { request: Some(request) });
+        Box::pin(async move {
+            if !call.is_small() || self.is_slow(to, timeout) {
+                return Ok(None);
+            }
+            let tagged = || wire::TaggedRead { call: Some(call), ..Default::default() };
+            match self.on_lane(to, tagged, timeout).await? {
+                None => Ok(None),
+                Some(Answered::Call(answer)) if answer.response.is_some() => Ok(answer.response),
+                Some(_) => Err(lane::without_result(to)),
+            }
+        })
+    }
+
+    /// Whether the line to this node has recently been too slow for a transfer.
+    fn is_slow(&self, to: &Endpoint, timeout: Duration) -> bool {
+        self.since_progress(to).is_some_and(|since| since < timeout)
+    }
+
     async fn send_append(
         &self,
         to: &Endpoint,
@@ -169,6 +218,7 @@ impl GrpcTransport {
         request: wire::AppendMultiRequest,
         timeout: Duration,
     ) -> Result<wire::AppendMultiResponse> {
+        try_lane!(self, AppendMulti(request), to, timeout);
         let (mut stub, shown) = self.log_service(to)?;
         let call = std::pin::pin!(stub.append_multi(self.timed(to, request, timeout)));
         let answer = self.within(to, timeout, true, call).await;
@@ -249,7 +299,7 @@ pub(super) fn named<T: Send + 'static>(
 
 /// Implements [`Transport`]: the RPCs with one answer from their table, and the streams.
 macro_rules! grpc_transport {
-    ($($name:ident($service:ident, $request:ty) -> $answer:ty, write: $write:literal;)+) => {
+    ($($name:ident($service:ident, $request:ty) -> $answer:ty, write: $write:literal $(, small: $variant:ident)?;)+) => {
         #[async_trait]
         impl Transport for GrpcTransport {
             fn since_progress(&self, to: &Endpoint) -> Option<Duration> {
@@ -259,6 +309,7 @@ macro_rules! grpc_transport {
             $(async fn $name(
                 &self, to: &Endpoint, request: $request, timeout: Duration,
             ) -> Result<$answer> {
+                $(try_lane!(self, $variant(request), to, timeout);)?
                 let (mut stub, shown) = self.$service(to)?;
                 let request = self.timed(to, request, timeout);
                 // Pinned here, or each enclosing future would hold a copy of it.

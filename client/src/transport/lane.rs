@@ -4,10 +4,16 @@
 //! Each lane has a task that combines waiting reads into one request. In every other respect the
 //! reads are independent: each is routed, retried and cancelled separately. If the stream breaks, all
 //! reads on it fail, and the next read opens another stream.
+//!
+//! A lane also carries [small calls](wire::SmallCall), once its node has announced that it accepts them. Some
+//! are writes, so one that was sent becomes a separate call only if the node says that it had no effect.
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -42,6 +48,10 @@ const SMALL_BYTES: u64 = 64 * 1024;
 const PACK: usize = 256;
 const PACK_BYTES: usize = 256 * 1024;
 
+/// With this many unanswered requests, a lane takes no small calls. They may all wait for one group, and
+/// a node works on only twice as many at once.
+const CROWDED: usize = 512;
+
 /// How many turns the callers get between an answer and the next request, and after how many turns
 /// without a new read the request is sent. The same as in `producer::driver`, for the same reason.
 const TURNS: usize = 64;
@@ -66,11 +76,25 @@ struct QueuedRead {
     reply: oneshot::Sender<Result<Outcome>>,
 }
 
+/// A read that was sent and is not answered.
+struct SentRead {
+    is_write: bool,
+    reply: oneshot::Sender<Result<Outcome>>,
+}
+
+fn is_write(read: &wire::TaggedRead) -> bool {
+    read.call.as_ref().is_some_and(|call| call.is_write())
+}
+
 type Queue = mpsc::UnboundedSender<QueuedRead>;
 
 enum Lane {
-    /// With the token that its stream presented.
-    Open(Queue, Option<HeaderValue>),
+    Open {
+        queue: Queue,
+        /// The token that its stream presented.
+        token: Option<HeaderValue>,
+        accepts_calls: Arc<AtomicBool>,
+    },
     /// The node had no `ReadMany` at this time.
     Unsupported(Instant),
 }
@@ -123,21 +147,22 @@ impl Lanes {
         since_progress: impl Fn() -> Option<Duration>,
     ) -> Result<Outcome> {
         let (reply, answer) = oneshot::channel();
+        let effect = if is_write(&read) { Effect::Unknown } else { Effect::None };
         let queued = QueuedRead { read, until: runtime::now() + timeout, reply };
         if !self.put((to, shown), stub, queued)? {
             return Ok(None);
         }
         match slow_line::timeout(timeout, since_progress, answer).await {
             Some(Ok(outcome)) => outcome,
-            Some(Err(_)) => Err(broken(to)),
+            Some(Err(_)) => Err(broken(to).with_effect(effect)),
             None => {
                 let message = format!("no answer within {} ms", timeout.as_millis());
-                Err(Error::deadline(Effect::None, message).at(to.as_str()))
+                Err(Error::deadline(effect, message).at(to.as_str()))
             }
         }
     }
 
-    /// Returns `false` if the node does not support lanes.
+    /// Returns `false` if the read needs a separate call.
     fn put(
         &self,
         (to, shown): (&Endpoint, &Shown),
@@ -145,39 +170,55 @@ impl Lanes {
         mut queued: QueuedRead,
     ) -> Result<bool> {
         let mut lanes = self.by_node.lock().expect("nothing panics while holding it");
+        let is_call = queued.read.call.is_some();
         match lanes.get(to) {
             Some(Lane::Unsupported(since)) if since.elapsed() < UNSUPPORTED => {
                 return Ok(false);
             }
             // A lane with an older token ends when it has no more reads.
-            Some(Lane::Open(queue, token)) if *token == shown.header => match queue.send(queued) {
-                Ok(()) => return Ok(true),
-                Err(mpsc::error::SendError(back)) => queued = back,
-            },
+            Some(Lane::Open { queue, token, accepts_calls })
+                if *token == shown.header && !queue.is_closed() =>
+            {
+                if is_call && !accepts_calls.load(Relaxed) {
+                    return Ok(false);
+                }
+                match queue.send(queued) {
+                    Ok(()) => return Ok(true),
+                    Err(mpsc::error::SendError(back)) => queued = back,
+                }
+            }
             _ => {}
         }
         let stub = stub()?;
         let (queue, taken) = mpsc::unbounded_channel();
-        let sent = queue.send(queued);
-        debug_assert!(sent.is_ok(), "the receiver exists");
-        lanes.insert(to.clone(), Lane::Open(queue, shown.header.clone()));
+        if !is_call {
+            let sent = queue.send(queued);
+            debug_assert!(sent.is_ok(), "the receiver exists");
+        }
+        let driver = Driver::new(to.clone(), taken);
+        let accepts_calls = driver.accepts_calls.clone();
+        lanes.insert(to.clone(), Lane::Open { queue, token: shown.header.clone(), accepts_calls });
         // A weak reference, so that the lanes end with the last clone of the client.
         let by_node = Arc::downgrade(&self.by_node);
         let to = to.clone();
         runtime::spawn(async move {
-            let unsupported = Driver::new(to.clone(), taken).run(stub).await;
+            let unsupported = driver.run(stub).await;
             if unsupported && let Some(by_node) = by_node.upgrade() {
                 let mut lanes = by_node.lock().expect("nothing panics while holding it");
                 lanes.insert(to, Lane::Unsupported(runtime::now()));
             }
         });
-        Ok(true)
+        Ok(!is_call)
     }
 }
 
 fn broken(to: &Endpoint) -> Error {
-    let message = "the stream ended before the answer to this read";
+    let message = "the stream ended before the answer to this request";
     Error::broken(Effect::None, message).at(to.as_str())
+}
+
+pub(super) fn without_result(to: &Endpoint) -> Error {
+    Error::broken(Effect::Unknown, "an answer without a result").at(to.as_str())
 }
 
 /// The task behind a lane.
@@ -186,8 +227,8 @@ struct Driver {
     queue: mpsc::UnboundedReceiver<QueuedRead>,
     /// Reads to send with the next request.
     packed: Vec<QueuedRead>,
-    /// Reads that were sent and are not answered.
-    under_way: HashMap<u64, oneshot::Sender<Result<Outcome>>>,
+    under_way: HashMap<u64, SentRead>,
+    accepts_calls: Arc<AtomicBool>,
     next_tag: u64,
     /// Number of reads taken from the queue and of reads answered, since the lane was opened.
     taken: u64,
@@ -205,7 +246,16 @@ enum End {
 impl Driver {
     fn new(to: Endpoint, queue: mpsc::UnboundedReceiver<QueuedRead>) -> Self {
         let under_way = HashMap::new();
-        Self { to, queue, packed: Vec::new(), under_way, next_tag: 0, taken: 0, answered: 0 }
+        Self {
+            to,
+            queue,
+            packed: Vec::new(),
+            under_way,
+            accepts_calls: Arc::default(),
+            next_tag: 0,
+            taken: 0,
+            answered: 0,
+        }
     }
 
     /// Returns `true` if the node does not support lanes.
@@ -217,6 +267,10 @@ impl Driver {
         debug_assert!(sent.is_ok(), "the receiver exists");
         let taken = tokio_stream::wrappers::UnboundedReceiverStream::new(taken);
         let ended = runtime::timeout(IDLE, stub.read_many(taken)).await;
+        if let Some(Ok(response)) = &ended {
+            let accepts_calls = response.metadata().contains_key(quorate_proto::ACCEPTS_CALLS);
+            self.accepts_calls.store(accepts_calls, Relaxed);
+        }
         let opened = outcome(&self.to, IDLE, false, ended);
         let end = match opened {
             Ok(answers) => {
@@ -331,6 +385,11 @@ impl Driver {
 
     fn take(&mut self, queued: QueuedRead) {
         self.taken += 1;
+        if queued.read.call.is_some() && self.under_way.len() + self.packed.len() >= CROWDED {
+            // The caller may have stopped waiting.
+            let _ = queued.reply.send(Ok(None));
+            return;
+        }
         // Skip cancelled reads.
         if !queued.reply.is_closed() {
             self.packed.push(queued);
@@ -350,7 +409,7 @@ impl Driver {
         let reads = packed.map(|QueuedRead { read, until, reply }| {
             let tag = self.next_tag;
             self.next_tag += 1;
-            self.under_way.insert(tag, reply);
+            self.under_way.insert(tag, SentRead { is_write: is_write(&read), reply });
             // 0 would mean the node's default.
             let left = until.saturating_duration_since(now).as_millis().max(1);
             let timeout_ms = u64::try_from(left).unwrap_or(u64::MAX);
@@ -362,16 +421,19 @@ impl Driver {
     fn on_answer(&mut self, answer: Option<Result<wire::ReadManyResponse>>) -> Result<()> {
         let answers = answer.unwrap_or_else(|| Err(broken(&self.to)))?.answers;
         for wire::ReadAnswer { tag, result } in answers {
-            let Some(reply) = self.under_way.remove(&tag) else {
+            let Some(SentRead { is_write, reply }) = self.under_way.remove(&tag) else {
                 let message = format!("the node answered a read (tag {tag}) that is not in flight");
                 return Err(Error::broken(Effect::None, message).at(self.to.as_str()));
             };
             self.answered += 1;
             let outcome = match result {
-                Some(whole @ (Answered::Ok(_) | Answered::Rows(_))) => Ok(Some(whole)),
+                Some(whole @ (Answered::Ok(_) | Answered::Rows(_) | Answered::Call(_))) => {
+                    Ok(Some(whole))
+                }
                 Some(Answered::Error(detail)) => {
                     Err(Error::from_detail(detail).at(self.to.as_str()))
                 }
+                None if is_write => Err(without_result(&self.to)),
                 // `None`: a result that a newer release has added.
                 Some(Answered::CallRead(_)) | None => Ok(None),
             };
@@ -390,13 +452,23 @@ impl Driver {
         while let Ok(queued) = self.queue.try_recv() {
             self.packed.push(queued);
         }
-        let packed = self.packed.into_iter().map(|queued| queued.reply);
-        for reply in packed.chain(self.under_way.into_values()) {
-            let _ = reply.send(match end {
-                End::Broken(error) if !error.is_retryable() => Ok(None),
-                End::Broken(error) => Err(error.clone()),
-                End::Idle => Err(broken(&self.to)),
-            });
+        let error = match end {
+            End::Broken(error) => error.clone(),
+            End::Idle => broken(&self.to),
+        };
+        let had_no_effect = error.is_from_node() && error.effect() == Effect::None;
+        let unsent = self.packed.into_iter().map(|queued| (queued.reply, false));
+        let sent = self.under_way.into_values().map(|sent| (sent.reply, sent.is_write));
+        for (reply, is_sent_write) in unsent.chain(sent) {
+            let outcome = if is_sent_write && !had_no_effect {
+                Err(error.clone().with_effect(Effect::Unknown).into_retryable())
+            } else if error.is_retryable() {
+                Err(error.clone().with_effect(Effect::None))
+            } else {
+                Ok(None)
+            };
+            // The caller may have stopped waiting.
+            let _ = reply.send(outcome);
         }
         matches!(end, End::Broken(error) if error.kind() == ErrorKind::Unsupported)
     }

@@ -684,7 +684,7 @@ macro_rules! unary_rpcs {
     ($implement:ident) => {
         $implement! {
             create_log(log_service, wire::CreateLogRequest) -> wire::CreateLogResponse, write: true;
-            describe_log(log_service, wire::DescribeLogRequest) -> wire::DescribeLogResponse, write: false;
+            describe_log(log_service, wire::DescribeLogRequest) -> wire::DescribeLogResponse, write: false, small: DescribeLog;
             list_logs(log_service, wire::ListLogsRequest) -> wire::ListLogsResponse, write: false;
             trim_log(log_service, wire::TrimLogRequest) -> wire::TrimLogResponse, write: true;
             delete_log(log_service, wire::DeleteLogRequest) -> wire::DeleteLogResponse, write: true;
@@ -695,13 +695,13 @@ macro_rules! unary_rpcs {
             delete_rows(log_service, wire::DeleteRowsRequest) -> wire::DeleteRowsResponse, write: true;
             set_attributes(log_service, wire::SetAttributesRequest) -> wire::SetAttributesResponse, write: true;
             end_producer(log_service, wire::EndProducerRequest) -> wire::EndProducerResponse, write: true;
-            claim(log_service, wire::ClaimRequest) -> wire::ClaimResponse, write: true;
-            acknowledge(log_service, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, write: true;
-            describe_cursors(log_service, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, write: false;
+            claim(log_service, wire::ClaimRequest) -> wire::ClaimResponse, write: true, small: Claim;
+            acknowledge(log_service, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, write: true, small: Acknowledge;
+            describe_cursors(log_service, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, write: false, small: DescribeCursors;
             set_cursor(log_service, wire::SetCursorRequest) -> wire::SetCursorResponse, write: true;
             assign_partition(log_service, wire::AssignPartitionRequest) -> wire::AssignPartitionResponse, write: false;
-            commit_cursor(log_service, wire::CommitCursorRequest) -> wire::CommitCursorResponse, write: true;
-            delete_cursor(log_service, wire::DeleteCursorRequest) -> wire::DeleteCursorResponse, write: true;
+            commit_cursor(log_service, wire::CommitCursorRequest) -> wire::CommitCursorResponse, write: true, small: CommitCursor;
+            delete_cursor(log_service, wire::DeleteCursorRequest) -> wire::DeleteCursorResponse, write: true, small: DeleteCursor;
             report_archive(copy_service, copy::ReportArchiveRequest) -> copy::ReportArchiveResponse, write: true;
             hold_new_logs(copy_service, copy::HoldNewLogsRequest) -> copy::HoldNewLogsResponse, write: true;
             inspect(copy_service, copy::InspectRequest) -> copy::InspectResponse, write: false;

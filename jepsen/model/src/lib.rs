@@ -12,10 +12,11 @@
 //!
 //! Each [`Mistake`] is a plausible shortcut; the search must find a counterexample for each.
 //!
-//! [`chain`] extends the claim to copies at other sites. [`transactions`] is a separate model, of Kafka's transactions,
-//! and [`staging`] shows how their batches reach the staging log.
+//! [`chain`] extends the claim to copies at other sites, and [`quiet`] to tails that share a proof.
+//! [`transactions`] is a separate model, of Kafka's transactions, and [`staging`] shows how their batches reach the staging log.
 
 pub mod chain;
+pub mod quiet;
 pub mod staging;
 pub mod transactions;
 

@@ -3,6 +3,7 @@
 use quorate_age_model::{
     Mistake, Protocol,
     chain::{self, Chain},
+    quiet::{self, QuietTail},
     staging::{self, Staging},
     transactions::{self, Transactions},
 };
@@ -81,6 +82,23 @@ fn every_mistake_with_tickets_has_a_counterexample() {
         let done = Chain { mistake, ..RESTART }.checker().spawn_bfs().join();
         let path = done.discovery(AGE).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
         println!("{mistake:?}: {:?}", path.into_actions());
+    }
+}
+
+const QUIET: QuietTail = QuietTail { mistake: quiet::Mistake::None, appends: 2, buffered: 2 };
+
+#[test]
+fn a_proof_for_a_group_covers_only_complete_tails() {
+    let done = QUIET.checker().spawn_bfs().join();
+    assert!(done.unique_state_count() > 1_000, "the search reached many states");
+    done.assert_properties();
+}
+
+#[test]
+fn every_mistake_with_quiet_tails_has_a_counterexample() {
+    for mistake in quiet::Mistake::ALL {
+        let done = QuietTail { mistake, ..QUIET }.checker().spawn_bfs().join();
+        assert!(done.discovery(quiet::COMPLETE).is_some(), "{mistake:?} was not caught");
     }
 }
 

@@ -96,7 +96,7 @@ impl Direct {
                         return Ok(());
                     }
                     Some(OnStream::Error(why)) => return Err(Failure::stated(why)),
-                    None => return Err(Failure::unexpected(&"no result")),
+                    other => return Err(Failure::unexpected(&other)),
                 }
                 let credits = vec![TailCredit { tag: answer.tag, bytes: answer.cost_bytes }];
                 send(TailManyRequest { credits, ..Default::default() });

@@ -16,7 +16,12 @@ mod header;
 mod lz4;
 mod records;
 
-pub use self::{compress::compress, decompress::SNAPPY_FRAMED, header::*, records::Records};
+pub use self::{
+    compress::{compress, compress_answer},
+    decompress::SNAPPY_FRAMED,
+    header::*,
+    records::Records,
+};
 use crate::{
     MAX_PLAIN_BYTES, Packed, Packing, Record, UnpackError, error::require, input::to_zigzag,
     pool::Pool, record::put_varint, zstd,

@@ -220,9 +220,23 @@ pub(super) async fn describe(
     request: DescribeLogRequest,
     deadline: Deadline,
 ) -> Result<DescribeLogResponse, Status> {
+    match describe_here(context, request.clone(), deadline).await {
+        Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
+            let (_, group) = context.locate(&request.name)?;
+            forward::describe(context, group, request, deadline, error).await
+        }
+        answer => Ok(answer?),
+    }
+}
+
+/// Answers from this replica.
+pub(super) async fn describe_here(
+    context: &Context,
+    request: DescribeLogRequest,
+    deadline: Deadline,
+) -> Result<DescribeLogResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let consistency = request.consistency.clone();
-    let query = read::LogQuery { group, name, consistency, incarnation: None };
+    let query = read::LogQuery { group, name, consistency: request.consistency, incarnation: None };
     let answer = |shown: &Provenance, log: &LogDescription| DescribeLogResponse {
         header: Some(read::header(context, group, shown, Some(log))),
         log: Some(info(group, log)),
@@ -231,16 +245,11 @@ pub(super) async fn describe(
     let quick = |shown: &Provenance, log: &LogDescription| {
         (log.attributes_version == 0).then(|| answer(shown, log))
     };
-    match read::find(context, query, deadline, quick).await {
-        Ok(read::Found::Answer(answered)) => Ok(answered),
-        Ok(read::Found::View(view, log)) => {
-            let log = view.state.with_attributes(log).map_err(ApiError::from)?;
-            Ok(answer(&view.provenance, &log))
+    match read::find(context, query, deadline, quick).await? {
+        read::Found::Answer(answered) => Ok(answered),
+        read::Found::View(view, log) => {
+            Ok(answer(&view.provenance, &view.state.with_attributes(log)?))
         }
-        Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
-            forward::describe(context, group, request, deadline, error).await
-        }
-        Err(error) => Err(error.into()),
     }
 }
 

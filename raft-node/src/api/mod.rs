@@ -63,6 +63,7 @@ pub mod rosters;
 pub mod salvage;
 pub mod service;
 mod sites;
+mod small_calls;
 mod split_guard;
 mod splits;
 mod status;

@@ -38,6 +38,15 @@ fn with_metadata<T>(answer: T, metadata: MetadataMap) -> Response<T> {
     response
 }
 
+/// A stream whose header names something that it accepts.
+fn announcing<T>(header: &'static str, answers: T) -> Response<T> {
+    let mut response = Response::new(answers);
+    response
+        .metadata_mut()
+        .insert(header, tonic::metadata::AsciiMetadataValue::from_static("true"));
+    response
+}
+
 #[tonic::async_trait]
 impl LogService for Logs {
     unary! {
@@ -93,11 +102,8 @@ impl LogService for Logs {
         let (context, backlog) = (self.context.clone(), backlog(&request));
         let credentials = Credentials::of(&request);
         let requests = request.into_inner();
-        let mut response =
-            Response::new(append_stream::serve(context, credentials, requests, backlog));
-        let yes = tonic::metadata::AsciiMetadataValue::from_static("true");
-        response.metadata_mut().insert(quorate_proto::ACCEPTS_PACKED, yes);
-        Ok(response)
+        let answers = append_stream::serve(context, credentials, requests, backlog);
+        Ok(announcing(quorate_proto::ACCEPTS_PACKED, answers))
     }
 
     async fn describe_cursors(
@@ -137,7 +143,8 @@ impl LogService for Logs {
     ) -> Result<Response<Self::ReadManyStream>, Status> {
         let (context, backlog) = (self.context.clone(), backlog(&request));
         let credentials = Credentials::of(&request);
-        Ok(Response::new(read::many(context, credentials, request.into_inner(), backlog)))
+        let answers = read::many(context, credentials, request.into_inner(), backlog);
+        Ok(announcing(quorate_proto::ACCEPTS_CALLS, answers))
     }
 
     async fn get_keys(

@@ -109,7 +109,8 @@ fn count(
         after = Some(last.name.clone());
         for log in &logs {
             let name = log.name.as_str();
-            let bytes = log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes);
+            let bytes =
+                log.stored_bytes + log.table.as_ref().map_or(0, |table| table.stored_bytes());
             let shown = context.access.may_see(context, caller, name)?;
             let largest = shown.then(|| (Reverse(bytes), name.to_owned())).into_iter().collect();
             groups.entry(layout.group_of(name)).or_default().add(Contents {

@@ -84,6 +84,7 @@ pub(super) fn info(table: &Table, expiry_off: bool) -> wire::TableInfo {
         incomplete,
         keys_with_ttl: table.expiry.keys_with_ttl,
         expiry_off,
+        replaced_bytes: table.replaced_bytes(),
     }
 }
 

@@ -81,7 +81,7 @@ impl Shares {
         let records = log.next_offset - log.start_offset;
         share.logs += 1;
         share.records += records;
-        share.bytes += log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes);
+        share.bytes += log.stored_bytes + log.row_bytes();
         share.truncated |= truncated;
         for found in cursors.iter().filter(|found| is_consumer(found.name.as_str())) {
             let name = found.name.as_str();

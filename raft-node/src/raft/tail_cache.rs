@@ -122,6 +122,23 @@ pub struct Following {
     recent: TailCache,
 }
 
+/// Tells whether a followed log has changed since some moment.
+#[derive(Clone)]
+pub struct Since(watch::Receiver<Head>);
+
+impl Since {
+    /// Also true if nothing follows the log any more.
+    #[must_use]
+    pub fn has_changed(&self) -> bool {
+        self.0.has_changed().unwrap_or(true)
+    }
+
+    /// Resolves when [`Self::has_changed`] is true.
+    pub async fn changed(mut self) {
+        let _changed_or_closed = self.0.changed().await;
+    }
+}
+
 impl TailCache {
     /// Keeps at most `limit_bytes` of entries.
     #[must_use]
@@ -397,6 +414,10 @@ impl Inner {
                 if self.names.get(&row.name) != Some(&row.incarnation) {
                     self.names.insert(row.name.clone(), row.incarnation);
                 }
+                // An append has notified the tails already.
+                if log.row.as_ref().is_none_or(|old| old.next_offset >= row.next_offset) {
+                    log.head.iter().for_each(|head| head.send_modify(|_| {}));
+                }
                 log.row = Some(row);
             }
             Change::Gone(_) if planted::is("delete_forgets_recent") => {}
@@ -478,6 +499,12 @@ impl Following {
     /// The current end of the log. Any later change ends the next [`Self::moved`].
     pub fn head(&mut self) -> Head {
         *self.head.borrow_and_update()
+    }
+
+    /// Notices every change of the log's records or of its row after the last [`Self::head`].
+    #[must_use]
+    pub fn since_head(&self) -> Since {
+        Since(self.head.clone())
     }
 
     /// Resolves when the log has changed since the last [`Self::head`].

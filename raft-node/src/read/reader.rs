@@ -375,6 +375,7 @@ mod tests {
             last_timestamp: TimestampMs(1),
             stored_bytes: 1,
             sent_bytes: None,
+            sent_compressed: false,
             producers: 0,
             read_level: None,
             retention: None,

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_state_machine::{
-    keys::{self, ROW},
+    keys::{self, DELETION, ROW, ROW_BY_OFFSET},
     memory::Memory,
     read::{Reader, RowCheck},
     store::{ReadView, Store},
@@ -110,8 +110,7 @@ async fn merge(
                     rows.iter().position(|row| own.other_rows(&row.next_key(), 0).is_ok())
                 });
                 rows.truncate(end_of_gap.map_or(rows.len(), |last| last + 1));
-                let is_within_tables = from.starts_with(&[ROW])
-                    && rows.last().is_some_and(|last| last.key.starts_with(&[ROW]));
+                let is_within_tables = rows.last().is_some_and(|last| is_checked(&from, &last.key));
                 if !is_same_entry && !is_within_tables {
                     return Err(RepairError::NoState);
                 }
@@ -127,6 +126,14 @@ async fn merge(
             asked = runtime::now();
         }
     }
+}
+
+/// Whether [`check_tables`] verifies all rows between these two keys.
+fn is_checked(first: &[u8], last: &[u8]) -> bool {
+    matches!(
+        (first, last),
+        ([ROW | ROW_BY_OFFSET, ..], [ROW | ROW_BY_OFFSET, ..]) | ([DELETION, ..], [DELETION, ..])
+    )
 }
 
 /// Compares the rows of every table with its digest.

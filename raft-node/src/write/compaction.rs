@@ -103,6 +103,7 @@ impl Compactor {
             Some(step) if !has_space && !step.only_deletions => view.compaction_step(table, None),
             step => Ok(step),
         };
-        runtime::blocking(read).await
+        let step = runtime::blocking(read).await?;
+        Ok(step.map(|step| Compact { moves_rows: step.moves_rows && has_space, ..step }))
     }
 }

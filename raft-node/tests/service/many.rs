@@ -38,8 +38,12 @@ impl Lane {
     fn ask(&self, reads: impl IntoIterator<Item = ReadRequest>) {
         let timeout_ms = TIMEOUT.as_millis() as u64;
         let tagged = (0..).zip(reads);
-        let reads =
-            tagged.map(|(tag, read)| TaggedRead { tag, read: Some(read), timeout_ms, get: None });
+        let reads = tagged.map(|(tag, read)| TaggedRead {
+            tag,
+            read: Some(read),
+            timeout_ms,
+            ..Default::default()
+        });
         self.requests.send(ReadManyRequest { reads: reads.collect() }).expect("the stream is open");
     }
 
@@ -66,7 +70,7 @@ impl Lane {
 /// One read on its own stream.
 pub async fn alone(logs: &mut Logs, read: ReadRequest) -> Result<Answer, Status> {
     let timeout_ms = TIMEOUT.as_millis() as u64;
-    let reads = vec![TaggedRead { tag: 7, read: Some(read), timeout_ms, get: None }];
+    let reads = vec![TaggedRead { tag: 7, read: Some(read), timeout_ms, ..Default::default() }];
     let request = futures::stream::iter([ReadManyRequest { reads }]);
     let mut answers = logs.read_many(request).await?.into_inner();
     let mut first = answers.message().await?.expect("an answer").answers;
@@ -189,7 +193,7 @@ async fn a_read_that_waits_delays_no_other() {
         tag: 9,
         read: Some(asked(Level::Linearizable, OnUnmet::Wait)),
         timeout_ms: 50,
-        get: None,
+        ..Default::default()
     };
     lane.requests.send(ReadManyRequest { reads: vec![short] }).unwrap();
     let (first, answer) = lane.next().await.expect("an answer");

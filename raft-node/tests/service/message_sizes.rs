@@ -54,7 +54,7 @@ async fn a_large_read_travels_alone() {
     append(logs, "large", &[record.as_str(); 4]).await;
     let read = |tag, log| {
         let read = Some(all(log, Level::Eventual));
-        TaggedRead { tag, read, timeout_ms: 0, get: None }
+        TaggedRead { tag, read, timeout_ms: 0, ..Default::default() }
     };
     let reads = (0..100).map(|tag| read(tag, "small")).chain([read(100, "large")]).collect();
     let requests = futures::stream::iter([ReadManyRequest { reads }]);

@@ -108,7 +108,7 @@ fn small_append(tag: u64) -> Vec<u8> {
 
 fn small_read(tag: u64) -> Vec<u8> {
     let read = Some(all("a", Level::Eventual));
-    ReadManyRequest { reads: vec![TaggedRead { tag, read, timeout_ms: 0, get: None }] }
+    ReadManyRequest { reads: vec![TaggedRead { tag, read, timeout_ms: 0, ..Default::default() }] }
         .encode_to_vec()
 }
 

@@ -56,8 +56,12 @@ async fn no_stream_ends_as_if_the_client_had_ended_it() {
     assert!(answer.tag == 7 && matches!(answer.result, Some(Answer::Ok(_))), "{answer:?}");
 
     let (reads, taken) = mpsc::unbounded_channel();
-    let read =
-        TaggedRead { tag: 1, read: Some(all("a", Level::Eventual)), timeout_ms: 0, get: None };
+    let read = TaggedRead {
+        tag: 1,
+        read: Some(all("a", Level::Eventual)),
+        timeout_ms: 0,
+        ..Default::default()
+    };
     reads.send(ReadManyRequest { reads: vec![read] }).expect("the stream is about to open");
     let many = logs.read_many(UnboundedReceiverStream::new(taken)).await.unwrap();
     let mut many = many.into_inner();

@@ -23,20 +23,20 @@ use super::{
     create, part, refused, visible,
 };
 
-struct Tails {
+pub(super) struct Tails {
     requests: mpsc::UnboundedSender<TailManyRequest>,
     messages: Streaming<TailManyResponse>,
     answers: VecDeque<TailAnswer>,
 }
 
 impl Tails {
-    async fn at(logs: &mut Logs) -> Self {
+    pub(super) async fn at(logs: &mut Logs) -> Self {
         let (requests, unsent) = mpsc::unbounded_channel();
         let call = logs.tail_many(by("billing", UnboundedReceiverStream::new(unsent)));
         Self { requests, messages: call.await.unwrap().into_inner(), answers: VecDeque::new() }
     }
 
-    fn send(&self, request: TailManyRequest) {
+    pub(super) fn send(&self, request: TailManyRequest) {
         self.requests.send(request).expect("the stream is open");
     }
 
@@ -53,7 +53,7 @@ impl Tails {
         assert!(self.message(tag).await.header.is_some());
     }
 
-    async fn next(&mut self) -> Result<TailAnswer, Status> {
+    pub(super) async fn next(&mut self) -> Result<TailAnswer, Status> {
         if self.answers.is_empty() {
             let message = runtime::timeout(TIMEOUT, self.messages.message()).await.unwrap()?;
             self.answers = message.expect("the stream continues").answers.into();
@@ -68,6 +68,7 @@ impl Tails {
         match answer.result.unwrap() {
             Answer::Ok(message) => Ok(message),
             Answer::Error(detail) => Err(detail.kind()),
+            other => panic!("the tail accepts no proofs: {other:?}"),
         }
     }
 

@@ -60,7 +60,7 @@ impl Open {
 fn unreadable() -> [Vec<u8>; 2] {
     let log = "x".repeat(9 << 20);
     let read = Some(ReadRequest { log, ..ReadRequest::default() });
-    let large = TaggedRead { tag: 1, read, timeout_ms: 0, get: None };
+    let large = TaggedRead { tag: 1, read, timeout_ms: 0, ..Default::default() };
     [vec![0xff; 20], ReadManyRequest { reads: vec![large] }.encode_to_vec()]
 }
 
@@ -74,7 +74,7 @@ async fn reads_before_an_unreadable_request_are_answered() {
     let asked = |tag, level| {
         let consistency = Some(consistency(level, None, OnUnmet::Wait));
         let read = Some(ReadRequest { consistency, ..all("a", level) });
-        TaggedRead { tag, read, timeout_ms: 60_000, get: None }
+        TaggedRead { tag, read, timeout_ms: 60_000, ..Default::default() }
     };
     for nonsense in unreadable() {
         let mut lane = Open::at(&cluster, follower, "/quorate.v1.LogService/ReadMany").await;

@@ -103,7 +103,7 @@ struct Requests<'a> {
 impl Requests<'_> {
     async fn read(
         self,
-        input: &mut (impl AsyncRead + Unpin),
+        input: &mut BufReader<impl AsyncRead + Unpin>,
         mut first: Option<Frame>,
     ) -> Result<(), Closed> {
         let (mut pipeline, budget) = (Pipeline::default(), &self.shared.budget);
@@ -113,6 +113,7 @@ impl Requests<'_> {
         let connection = Arc::new(transactions::Connection::default());
         loop {
             let slot = self.queue.reserve().await.map_err(|_| Closed::Gone)?;
+            let buffered_bytes = input.buffer().len();
             let Frame { bytes, mut share } = match first.take() {
                 Some(frame) => frame,
                 None => tokio::select! {
@@ -140,6 +141,10 @@ impl Requests<'_> {
                 && let Some(is_written) = previous_written.take()
             {
                 is_written.await.unwrap_or_default();
+            }
+            // The buffer is refilled only when it is empty, so a frame in it has arrived with its predecessor.
+            if key != ApiKey::Produce || frame_bytes > buffered_bytes {
+                pipeline.forget_transaction();
             }
             previous_key = key;
             let answer: Answer = match key {

@@ -170,7 +170,8 @@ fn over_quota<V: View>(
         if let Verdict::New { log, rows, .. } = verdict
             && let Some(owner) = &log.owner
         {
-            wanted.entry(owner).or_insert((0, log)).0 += rows.charge(log, part.plain_len() as u64);
+            let charge = rows.charge(log, part.plain_len() as u64, session.group.level);
+            wanted.entry(owner).or_insert((0, log)).0 += charge;
         }
     }
     for (owner, (bytes, log)) in wanted {

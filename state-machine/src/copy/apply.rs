@@ -213,14 +213,14 @@ pub(crate) fn write_batches<V: View>(
         let (timestamp, header) = (batch.timestamp, batch.header);
         let before = log.next_offset;
         append::store_batch(session, log, next_offset, timestamp, &header, &batch.stored)?;
-        if log.table.is_some() {
+        if let Some(table) = &log.table {
             let Body::Plain(records) = batch.body() else {
                 unreachable!("`new_batches` refuses a packed batch for a table")
             };
             let rows = backlog::rows_of(&records, first_offset, timestamp);
             // The first batch may begin with trimmed records, whose rows are copied separately.
             let rows = rows.into_iter().filter(|row| row.offset >= before);
-            Changes::of(session, log.incarnation, rows)?.write(session, log, timestamp)?;
+            Changes::of(session, (log.incarnation, table), rows)?.write(session, log, timestamp)?;
         }
         if let Some(producer) = header.producer {
             let (count, crc32c) = (header.count, header.crc32c);

@@ -39,7 +39,9 @@ impl<V: View> Reader<V> {
         let Some(table) = log.and_then(|log| log.table) else { return Ok(None) };
         let only_deletions = table.lacks_only_deletions();
         let offsets = Offset(0)..Offset(0);
-        let mut step = Compact { name, incarnation, offsets, only_deletions, rows: Vec::new() };
+        let moves_rows = table.compaction.as_ref().is_some_and(|state| state.move_from.is_some());
+        let mut step =
+            Compact { name, incarnation, offsets, only_deletions, rows: Vec::new(), moves_rows };
         let Some((due, max_bytes)) = table.due_backlog().zip(backlog_bytes) else {
             return Ok(Some(step));
         };

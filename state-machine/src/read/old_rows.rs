@@ -13,7 +13,11 @@ use crate::{
 
 /// Where the row is that a record replaces, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OldRowKey(Key);
+pub struct OldRowKey {
+    row: Key,
+    /// Only if the table remembers deletions.
+    deletion: Option<Key>,
+}
 
 impl<V: View> Reader<V> {
     /// One for each record that `entry` appends to a table of this view, in their order.
@@ -30,16 +34,23 @@ impl<V: View> Reader<V> {
         });
         let mut found = Vec::new();
         for (name, batch) in parts {
-            let Some(log) = self.log(&name)?.filter(|log| log.table.is_some()) else { continue };
+            let Some(log) = self.log(&name)? else { continue };
+            let Some(table) = &log.table else { continue };
             let records = batch::records(&batch).map_while(Result::ok);
             let row_keys = records.filter_map(|record| record.key);
-            found.extend(row_keys.map(|key| OldRowKey(keys::row(log.incarnation, key))));
+            found.extend(row_keys.map(|key| OldRowKey {
+                row: keys::row(log.incarnation, key),
+                deletion: (table.deletions > 0).then(|| keys::deletion(log.incarnation, key)),
+            }));
         }
         Ok(found)
     }
 
     /// Reads a row into the caches.
-    pub fn fetch(&self, row: &OldRowKey) -> Result<(), ViewError> {
-        self.view.get(&row.0).map(drop)
+    pub fn fetch(&self, old: &OldRowKey) -> Result<(), ViewError> {
+        match (self.view.get(&old.row)?, &old.deletion) {
+            (None, Some(deletion)) => self.view.get(deletion).map(drop),
+            _ => Ok(()),
+        }
     }
 }

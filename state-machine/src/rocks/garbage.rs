@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    keys::{self, BATCH, Key, OF_INCARNATION_BYTES, ROW, SUCCESSOR},
+    keys::{self, BATCH, DELETION, Key, OF_INCARNATION_BYTES, ROW},
     store::Load,
     types::Incarnation,
     view::Write,
@@ -62,7 +62,7 @@ impl Garbage {
 
     /// Notes a log's rows in the table of `key`. Ignores all but batches and tables' rows, because the rest is small.
     pub(super) fn add_rewritten(&mut self, key: &[u8]) {
-        if let Some(prefix @ [BATCH | ROW..=SUCCESSOR, ..]) = key.get(..OF_INCARNATION_BYTES) {
+        if let Some(prefix @ [BATCH | ROW..=DELETION, ..]) = key.get(..OF_INCARNATION_BYTES) {
             self.rewritten.insert(Key::from_slice(prefix));
         }
     }

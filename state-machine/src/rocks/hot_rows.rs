@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::{
-    keys::{BATCH, COMPACTION_DUE, DUE, Key, ROW, ROWS_DUE, SUCCESSOR},
+    keys::{BATCH, COMPACTION_DUE, DELETION, DUE, Key, ROW, ROWS_DUE},
     view::{View, ViewError, Write, Writes},
 };
 
@@ -16,7 +16,7 @@ const MAX_ROW_BYTES: usize = 1024;
 
 /// Apply never reads batches or due logs by key. The rows of users' tables would displace all others.
 fn is_kept(key: &[u8]) -> bool {
-    !matches!(key.first(), Some(&(BATCH | DUE | ROW..=SUCCESSOR | COMPACTION_DUE | ROWS_DUE)))
+    !matches!(key.first(), Some(&(BATCH | DUE | ROW..=DELETION | COMPACTION_DUE | ROWS_DUE)))
 }
 
 #[expect(

@@ -6,6 +6,7 @@
 //! `deferred` first.
 
 mod deferred;
+mod deleted_keys;
 mod error;
 mod files;
 mod fronts;
@@ -35,6 +36,7 @@ use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint
 
 use self::{
     deferred::Deferred,
+    deleted_keys::DeletedKeys,
     files::KnownFiles,
     fronts::Fronts,
     garbage::Garbage,
@@ -84,6 +86,7 @@ pub struct Store {
     /// Locked after the writer, and never during a disk operation.
     garbage: Mutex<Garbage>,
     replaced_rows: ReplacedRows,
+    deleted_keys: Mutex<DeletedKeys>,
     /// Whether `options::small_compactions` are in force.
     has_small_compactions: AtomicBool,
     /// Held while space is freed.
@@ -152,6 +155,7 @@ impl Store {
             points: Mutex::new(Points { applied, durable: applied }),
             garbage: Mutex::default(),
             replaced_rows: ReplacedRows::new(),
+            deleted_keys: Mutex::default(),
             has_small_compactions: AtomicBool::new(false),
             collecting: Mutex::default(),
             segments: Mutex::new(Segments::new(files, options.usage.clone())),
@@ -312,11 +316,17 @@ impl Store {
                 Write::Trim(_) | Write::DeleteRange(..) => {
                     self.garbage.lock().follow(write);
                     self.segments.lock().trimmed = true;
+                    if let Write::DeleteRange(from, _) = write {
+                        self.deleted_keys.lock().forget(from);
+                    }
                 }
                 Write::Delete(key)
                     if matches!(key.first(), Some(&(keys::ROW_BY_OFFSET | keys::REPLACED_ROW))) =>
                 {
                     self.replaced_rows.add();
+                }
+                Write::Delete(key) if key.first() == Some(&keys::ROW) => {
+                    self.deleted_keys.lock().add(key)
                 }
                 Write::Put(..) | Write::Delete(_) => {}
             }

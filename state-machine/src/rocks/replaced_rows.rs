@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use super::{Store, StoreError, error};
-use crate::keys::{Key, OF_TABLE, ROW, SUCCESSOR};
+use crate::keys::{DELETION, Key, OF_TABLE, ROW};
 
 /// Unless the disk is full, a pass may rewrite this many bytes for each replaced row.
 const BYTES_PER_ROW: u64 = 4096;
 
 const _: () = assert!(
-    (SUCCESSOR - ROW) as usize + 1 == OF_TABLE.len(),
+    (DELETION - ROW) as usize + 1 == OF_TABLE.len(),
     "one range has the rows and their listings"
 );
 
@@ -54,7 +54,7 @@ impl Store {
     pub(super) fn compact_rows(&self, budget: u64) -> Result<bool, StoreError> {
         let mut next = self.replaced_rows.next.lock();
         let Some(from) = next.clone() else { return Ok(false) };
-        let end = Key::from_slice(&[SUCCESSOR + 1]);
+        let end = Key::from_slice(&[DELETION + 1]);
         let files = self.db.live_files().map_err(error::rocks(&self.dir))?;
         let mut ahead: Vec<(Key, u64)> = files
             .into_iter()

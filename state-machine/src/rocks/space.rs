@@ -14,7 +14,7 @@ use super::{
     options::{self, Settings},
 };
 use crate::{
-    keys::{BATCH, Key, ROW},
+    keys::{BATCH, DELETION, Key, ROW},
     store::Load,
 };
 
@@ -56,6 +56,7 @@ impl Store {
             self.expedite_reclaim();
         }
         self.compact(self.delete_garbage(Load::Busy)?)?;
+        self.compact_deleted_keys()?;
         let (garbage, total) = self.blob_bytes()?;
         if options::wants_blob_gc(on, garbage, total) != on {
             if !on {
@@ -92,6 +93,9 @@ impl Store {
                 return Ok(true);
             }
         }
+        if !is_tight {
+            self.compact_deleted_keys()?;
+        }
         // RocksDB's own compactions have to fit on a full disk too.
         self.use_small_compactions(is_tight && is_full)?;
         let (garbage, blobs) = self.blob_bytes()?;
@@ -108,12 +112,8 @@ impl Store {
         *collecting = Collecting::InSteps;
         let copy = |on| options::copy_blobs(Some(share).filter(|_| on));
         self.with_options(copy, || {
-            let mut all = manual();
-            all.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-            for table in [BATCH, ROW] {
-                self.db.compact_range_opt(Some([table]), Some([table + 1]), &all);
-            }
-            self.check_writable()
+            self.compact_to_bottom(&[BATCH], &[BATCH + 1])?;
+            self.compact_to_bottom(&[ROW], &[DELETION + 1])
         })?;
         Ok(true)
     }
@@ -144,6 +144,15 @@ impl Store {
             self.check_writable()
         });
         compacted.inspect_err(|_| self.garbage.lock().lost())
+    }
+
+    /// Also rewrites the files of the last level, into which a compaction may only have moved others.
+    pub(super) fn compact_to_bottom(&self, first: &[u8], last: &[u8]) -> Result<(), StoreError> {
+        let mut all = manual();
+        all.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.check_writable()?;
+        self.db.compact_range_opt(Some(first), Some(last), &all);
+        self.check_writable()
     }
 
     /// The share of the blob files, oldest first, that has at most so many bytes. At least one file.

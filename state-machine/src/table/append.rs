@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Row, Table, compaction, old_row::OldRow, store};
+use super::{Row, Table, compaction, head::RowHead, store};
 use crate::{
     apply::Session,
     batch::{self, Body},
@@ -61,7 +61,7 @@ impl KeyCondition {
 
 /// The rows that a batch changes, by key: the stored one, and the last record of the batch.
 #[derive(Default)]
-pub(crate) struct Changes(pub(super) Vec<(Option<OldRow>, Row)>);
+pub(crate) struct Changes(pub(super) Vec<(Option<RowHead>, Row)>);
 
 /// Why a table can't take a batch.
 pub(crate) struct BadRecord {
@@ -97,25 +97,25 @@ pub(crate) fn last_records(
 impl Changes {
     pub(crate) fn of<V: View>(
         session: &Session<'_, V>,
-        of: Incarnation,
+        table: (Incarnation, &Table),
         rows: impl IntoIterator<Item = Row>,
     ) -> Result<Self, ViewError> {
-        Self::knowing(session, of, rows, BTreeMap::new())
+        Self::knowing(session, table, rows, BTreeMap::new())
     }
 
     /// `known` has the stored rows of the keys that were looked up already.
     fn knowing<V: View>(
         session: &Session<'_, V>,
-        of: Incarnation,
+        table: (Incarnation, &Table),
         rows: impl IntoIterator<Item = Row>,
-        mut known: BTreeMap<Bytes, Option<OldRow>>,
+        mut known: BTreeMap<Bytes, Option<RowHead>>,
     ) -> Result<Self, ViewError> {
         let with_old = |new: Row| {
             if let Some(old) = known.remove(&new.key) {
                 return Ok((old, new));
             }
-            let old = store::row(session, of, &new.key)?;
-            Ok((old.map(|old| OldRow::before(&old, &new)), new))
+            let old = store::head(session, table, &new.key)?;
+            Ok((old.map(|old| old.before(&new)), new))
         };
         rows.into_iter().map(with_old).collect::<Result<_, _>>().map(Self)
     }
@@ -123,20 +123,24 @@ impl Changes {
     /// The table's keys and bytes afterwards.
     fn totals(&self, table: &Table) -> (u64, u64) {
         self.0.iter().fold((table.keys, table.bytes), |(keys, bytes), (old, new)| {
-            let (old, new) = (old.as_ref().map_or((0, 0), |old| old.size), new.size());
+            let (old, new) = (old.as_ref().map_or((0, 0), RowHead::size), new.size());
             ((keys + new.0).saturating_sub(old.0), (bytes + new.1).saturating_sub(old.1))
         })
     }
 
     /// What an append with a batch of `batch_bytes` adds to the storage of the log's owner. Deleting rows is free, or an
     /// owner whose rows fill its quota could never get below it.
-    pub(crate) fn charge(&self, log: &LogMeta, batch_bytes: u64) -> u64 {
+    pub(crate) fn charge(&self, log: &LogMeta, batch_bytes: u64, level: FormatLevel) -> u64 {
         let Some(table) = &log.table else { return batch_bytes };
         let (keys, bytes) = self.totals(table);
         // A deletion without headers is at most a few bytes longer than its row.
         let free = table.bytes.saturating_sub(bytes) + 8 * table.keys.saturating_sub(keys);
         match self.0.iter().all(|(_, new)| new.deleted) && batch_bytes <= free {
             true => 0,
+            // The values that it replaces stay, and still count.
+            false if table.is_topic() && level >= FormatLevel::SERVICE => {
+                batch_bytes + self.0.iter().map(|(_, new)| new.size().1).sum::<u64>()
+            }
             false => batch_bytes + bytes.saturating_sub(table.bytes),
         }
     }
@@ -162,12 +166,7 @@ impl Changes {
         let first_offset = table.first_offset();
         for (old, new) in self.0.into_iter().filter(|(_, new)| new.offset >= first_offset) {
             assert!(new.offset < log.next_offset, "a row's record is in its log");
-            store::replace_old(
-                session,
-                (of, table),
-                old.as_ref(),
-                Some(&Row { timestamp, ..new }),
-            )?;
+            store::replace(session, (of, table), old.as_ref(), Some(&Row { timestamp, ..new }))?;
         }
         if table.compaction.is_none() {
             store::forget_deletions(session, (of, table), changed)?;
@@ -197,7 +196,8 @@ pub(crate) fn only_removes_rows<V: View>(
     let Ok(rows) = last_records(&batch, (log.next_offset, part.header.count)) else {
         return Ok(false);
     };
-    let (keys, bytes) = Changes::of(session, log.incarnation, rows.into_values())?.totals(table);
+    let (keys, bytes) =
+        Changes::of(session, (log.incarnation, table), rows.into_values())?.totals(table);
     Ok(batch.len() as u64 <= table.bytes - bytes + SLACK_BYTES * (table.keys - keys))
 }
 
@@ -232,7 +232,7 @@ pub(crate) fn check<V: View>(
     // A compare-and-set writes the key that it compares, and looks it up only once.
     let mut compared = BTreeMap::new();
     for KeyCondition { key, offset: expected } in part.keys.iter().flatten() {
-        let row = store::row(session, log.incarnation, key)?;
+        let row = store::head(session, (log.incarnation, table), key)?;
         let expected = *expected;
         let actual = row.as_ref().filter(|row| !row.deleted).map(|row| row.offset);
         let holds = match expected {
@@ -245,11 +245,13 @@ pub(crate) fn check<V: View>(
             return Ok(Err(Refused::KeyMismatch { log: name(), key, expected, actual }));
         }
         if let Some(new) = rows.as_ref().ok().and_then(|rows| rows.get(key)) {
-            compared.insert(key.clone(), row.map(|old| OldRow::before(&old, new)));
+            compared.insert(key.clone(), row.map(|old| old.before(new)));
         }
     }
     let changes = match rows {
-        Ok(rows) => Changes::knowing(session, log.incarnation, rows.into_values(), compared)?,
+        Ok(rows) => {
+            Changes::knowing(session, (log.incarnation, table), rows.into_values(), compared)?
+        }
         Err(BadRecord { record, key_bytes }) => {
             return Ok(Err(Refused::BadKey { log: name(), record, key_bytes }));
         }

@@ -93,10 +93,10 @@ impl Rows {
             return Ok(());
         }
         for new in self.rows.iter().filter(|row| row.offset >= first_offset) {
-            let old = store::row(session, of, &new.key)?;
+            let old = store::head(session, (of, table), &new.key)?;
             let is_later = old.as_ref().is_none_or(|old| old.offset < new.offset);
-            if is_later && !store::has_offset(session, of, new.offset)? {
-                store::replace(session, (of, table), old.as_ref(), Some(new))?;
+            if is_later && store::head_at(session, (of, table), new.offset)?.is_none() {
+                store::reinstate(session, (of, table), old.as_ref(), new)?;
             }
         }
         Ok(())

@@ -5,14 +5,16 @@
 //! the order of their offsets, so a sweep over the list by offset finds them, and a change of the
 //! default rewrites nothing.
 
+use std::ops::ControlFlow::{Break, Continue};
+
 use bytes::Bytes;
 
-use super::{Row, Table, old_row::OldRow, removal::Removal, row::Listing, store};
+use super::{Row, Table, head::RowHead, pending::Pending, removal::Removal, row::Listing, store};
 use crate::{
     apply::Session,
     clock::Aging,
     codec::{Input, Malformed, put_option, put_varint},
-    keys::{self, Key, ROW_BY_DEADLINE},
+    keys::{self, Key, ROW_BY_DEADLINE, ROW_BY_OFFSET},
     limits::REMOVAL_KEYS,
     types::{Incarnation, Offset, TimestampMs},
     values::LogMeta,
@@ -110,7 +112,7 @@ pub(super) fn forget<V: View>(
     session: &mut Session<'_, V>,
     of: Incarnation,
     table: &mut Table,
-    row: &OldRow,
+    row: &RowHead,
 ) {
     if let Some(ttl_ms) = row.ttl_ms {
         table.expiry.keys_with_ttl = table.expiry.keys_with_ttl.saturating_sub(1);
@@ -131,12 +133,14 @@ pub(super) fn take_expired<V: View>(
         return Ok(removal);
     }
     if let Some(first) = table.expiry.first_deadline.filter(|first| *first <= now) {
-        table.expiry.first_deadline = by_deadline(session, of, first, aging, &mut removal)?;
+        table.expiry.first_deadline =
+            by_deadline(session, (of, table), first, aging, &mut removal)?;
     }
     if let Some(sweep) = table.expiry.sweep.filter(|sweep| sweep.due <= now)
         && let Some(ttl_ms) = table.limits.default_ttl_ms
     {
-        table.expiry.sweep = by_default(session, of, sweep.from, ttl_ms, aging, &mut removal)?;
+        table.expiry.sweep =
+            by_default(session, (of, table), sweep.from, ttl_ms, aging, &mut removal)?;
     }
     Ok(removal)
 }
@@ -144,7 +148,7 @@ pub(super) fn take_expired<V: View>(
 /// Returns the first deadline that is still listed.
 fn by_deadline<V: View>(
     session: &mut Session<'_, V>,
-    of: Incarnation,
+    (of, table): (Incarnation, &Table),
     first: TimestampMs,
     aging: &Aging,
     removal: &mut Removal,
@@ -161,10 +165,10 @@ fn by_deadline<V: View>(
             return Ok(Some(listed_at));
         }
         session.set_row(key, None);
-        let row = store::row_at(session, of, offset)?;
-        removal.count(row.as_ref().map_or(0, |row| row.record.len()));
+        let row = store::head_at(session, (of, table), offset)?;
+        removal.count(row.as_ref().map_or(0, |row| row.record_bytes as usize));
         // A postponed entry outlives a row that is replaced.
-        let Some(row @ Row { ttl_ms: Some(ttl_ms @ 1..), .. }) = row else { continue };
+        let Some(row @ RowHead { ttl_ms: Some(ttl_ms @ 1..), .. }) = row else { continue };
         // Time that the clock has skipped or gained makes no row older.
         let deadline = session.group.ages_in(aging).reaches(row.timestamp, ttl_ms);
         if deadline <= now {
@@ -181,29 +185,37 @@ fn by_deadline<V: View>(
 /// Returns where the sweep continues.
 fn by_default<V: View>(
     session: &Session<'_, V>,
-    of: Incarnation,
+    (of, table): (Incarnation, &Table),
     from: Offset,
     ttl_ms: u64,
     aging: &Aging,
     removal: &mut Removal,
 ) -> Result<Option<Sweep>, ViewError> {
     let damaged = || ViewError::damaged("a table's list of rows");
-    for (key, listing) in store::listings(session, of, from, REMOVAL_KEYS + 1)? {
-        let offset = keys::parse_row_by_offset(&key).map_err(damaged())?;
-        let listing = Listing::decode(&listing).map_err(damaged())?;
+    let mut examine = |key: &[u8], stored: &[u8]| {
+        let offset = keys::parse_row_by_offset(key).map_err(damaged())?;
+        let listing = Listing::decode(stored).map_err(damaged())?;
         let due = session.group.ages_in(aging).reaches(listing.timestamp, ttl_ms);
         if due > session.now() || removal.is_full() {
             return Ok(Some(Sweep { from: offset, due }));
         }
-        if listing.deleted {
-            removal.count(0);
-            continue;
-        }
-        let row = store::listed_row(session, of, offset, &listing)?;
-        removal.count(row.record.len());
-        if row.ttl_ms.is_none() {
+        let row = match listing.deleted {
+            true => None,
+            false => store::listed_head(session, (of, table), offset, &listing)?,
+        };
+        let read_by_key = row.as_ref().map_or(0, |row| row.record_bytes as usize);
+        removal.count(if listing.has_record { stored.len() } else { read_by_key });
+        if let Some(row) = row.filter(|row| row.ttl_ms.is_none()) {
             removal.add(row);
         }
-    }
-    Ok(None)
+        Ok(None)
+    };
+    let from = keys::row_by_offset(of, from);
+    let to = keys::after_incarnation(ROW_BY_OFFSET, of);
+    let mut next = Ok(None);
+    Pending::new(session, of).scan(&from, &to, &mut |key, stored| {
+        next = examine(key, stored);
+        if next == Ok(None) { Continue(()) } else { Break(()) }
+    })?;
+    next
 }

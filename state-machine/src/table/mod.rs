@@ -3,8 +3,9 @@
 //! The rows are the fold of all records that the log ever had, so they outlive trims. A deletion is a row too, until it
 //! is forgotten. A second keyspace lists the rows by offset.
 //!
-//! - `row`: a row and its stored form; `pending`, `store`: reading and changing rows during apply.
-//! - `append`: what an append requires of a table, and does to it; `old_row`: what it keeps of a row meanwhile.
+//! - `row`, `head`: a row and its stored forms; `layout`: where those are.
+//! - `pending`, `store`: reading and changing rows during apply.
+//! - `append`: what an append requires of a table, and does to it.
 //! - `copy`: rows of a copy that don't follow from its batches.
 //! - `expiry`: which rows have expired; `removal`: deleting rows in bounded steps.
 //! - `compaction`: what readers by offset find below the log's start, and the policies of topics.
@@ -15,7 +16,8 @@ pub(crate) mod commands;
 pub(crate) mod compaction;
 pub(crate) mod copy;
 pub(crate) mod expiry;
-mod old_row;
+pub(crate) mod head;
+pub(crate) mod layout;
 mod pending;
 mod removal;
 pub(crate) mod row;
@@ -130,6 +132,18 @@ impl Table {
             self.expiry.restart_sweep(limits.default_ttl_ms.is_some() && self.keys > 0);
         }
         self.limits = Limits { cleanup: self.limits.cleanup, ..limits };
+    }
+
+    /// The bytes of the values that a topic keeps until their successors are compacted.
+    #[must_use]
+    pub fn replaced_bytes(&self) -> u64 {
+        self.compaction.as_ref().map_or(0, |state| state.replaced_bytes)
+    }
+
+    /// What its rows add to the size of its log.
+    #[must_use]
+    pub fn stored_bytes(&self) -> u64 {
+        self.bytes + self.replaced_bytes()
     }
 
     /// Whether its stored form includes expiry and compaction.

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{Row, after_prefix, append::Changes, old_row::OldRow, store};
+use super::{Row, after_prefix, append::Changes, head::RowHead, store};
 use crate::{
     append,
     apply::Session,
@@ -33,7 +33,7 @@ const _: () = assert!(MAX_STEP_BYTES <= MAX_BATCH_BYTES, "a step fits into one b
 /// The rows that one step deletes, and the work that it took to find them.
 #[derive(Default)]
 pub(super) struct Removal {
-    rows: Vec<Row>,
+    rows: Vec<RowHead>,
     passed_keys: usize,
     read_bytes: usize,
     key_bytes: usize,
@@ -56,7 +56,7 @@ impl Removal {
         self.read_bytes += read_bytes;
     }
 
-    pub(super) fn add(&mut self, row: Row) {
+    pub(super) fn add(&mut self, row: RowHead) {
         assert!(!row.deleted, "only a row that exists is removed");
         self.key_bytes += row.key.len();
         self.rows.push(row);
@@ -82,7 +82,8 @@ impl Removal {
         for (key, stored) in
             store::first_stored(session, of, from..to, REMOVAL_KEYS, REMOVAL_READ_BYTES)?
         {
-            let row = Row::decode(&stored).map_err(ViewError::damaged("a table's row"))?;
+            let row = RowHead::decode(&stored, &key[keys::OF_INCARNATION_BYTES..], false);
+            let row = row.map_err(ViewError::damaged("a table's row"))?;
             self.count(stored.len());
             if !row.deleted && before.is_none_or(|before| row.offset < before) {
                 self.add(row);
@@ -126,7 +127,7 @@ impl Removal {
                 let record = batch.slice_ref(record.expect("it was just encoded").bytes());
                 Row::new(Offset(offset), timestamp, record).expect("it has the key of a row")
             });
-            let old_rows = self.rows.iter().map(|row| Some(OldRow::whole(row)));
+            let old_rows = self.rows.into_iter().map(Some);
             let changes = Changes(old_rows.zip(deletions).collect());
             changes.write(session, log, timestamp)?;
             retention::apply::appended(session, log, first_offset, &key);

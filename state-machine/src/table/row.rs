@@ -1,8 +1,9 @@
 //! A row of a table, and its stored forms.
 //!
 //! ```text
-//! by key:    format u8 | offset varint | timestamp varint | the serialized record
-//! by offset: whether it is a deletion u8 | timestamp varint | key
+//! by key:               format u8 | offset varint | timestamp varint | the serialized record
+//! by offset, listed:    whether it is a deletion u8 | timestamp varint | key
+//! by offset, the whole: 2 u8 | timestamp varint | the serialized record
 //! ```
 
 use bytes::Bytes;
@@ -15,6 +16,9 @@ use crate::{
 };
 
 const FORMAT: u8 = 1;
+
+/// Begins an entry by offset that has the record.
+const WITH_RECORD: u8 = 2;
 
 /// The latest record of a key. It may be a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,8 +39,8 @@ impl Row {
     /// # Errors
     /// [`Malformed`] if it is no record, or has no key.
     pub fn new(offset: Offset, timestamp: TimestampMs, record: Bytes) -> Result<Self, Malformed> {
-        let view = RecordView::of(&record).map_err(|_| Malformed("a row that is no record"))?;
-        let key = record.slice_ref(view.key.ok_or(Malformed("a row without a valid key"))?);
+        let (view, key) = parse(&record)?;
+        let key = record.slice_ref(key);
         Ok(Self { offset, timestamp, key, deleted: view.deleted, ttl_ms: view.ttl_ms, record })
     }
 
@@ -53,6 +57,21 @@ impl Row {
         let mut input = Input(stored);
         input.version(FORMAT)?;
         let (offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
+        Self::new(offset, timestamp, stored.slice_ref(input.0))
+    }
+
+    pub(crate) fn encode_by_offset(&self) -> Bytes {
+        let mut out = Vec::with_capacity(self.record.len() + 8);
+        out.push(WITH_RECORD);
+        put_varint(&mut out, self.timestamp.0);
+        out.extend_from_slice(&self.record);
+        out.into()
+    }
+
+    pub(crate) fn decode_by_offset(offset: Offset, stored: &Bytes) -> Result<Self, Malformed> {
+        let mut input = Input(stored);
+        input.version(WITH_RECORD)?;
+        let timestamp = TimestampMs(input.varint()?);
         Self::new(offset, timestamp, stored.slice_ref(input.0))
     }
 
@@ -95,17 +114,38 @@ impl Row {
     }
 }
 
-/// A row's entry in the list by offset.
+/// A row's record, and its key.
+fn parse(record: &[u8]) -> Result<(RecordView<'_>, &[u8]), Malformed> {
+    let view = RecordView::of(record).map_err(|_| Malformed("a row that is no record"))?;
+    let key = view.key.ok_or(Malformed("a row without a valid key"))?;
+    Ok((view, key))
+}
+
+/// What both forms of a row's entry by offset have.
 pub(crate) struct Listing<'a> {
     pub deleted: bool,
     pub timestamp: TimestampMs,
     pub key: &'a [u8],
+    /// Only such an entry can belong to a replaced row.
+    pub has_record: bool,
 }
 
 impl<'a> Listing<'a> {
+    pub(crate) fn has_record(stored: &[u8]) -> bool {
+        stored.first() == Some(&WITH_RECORD)
+    }
+
     pub(crate) fn decode(stored: &'a [u8]) -> Result<Self, Malformed> {
+        let has_record = Self::has_record(stored);
         let mut input = Input(stored);
-        let (deleted, timestamp) = (input.flag()?, TimestampMs(input.varint()?));
-        Ok(Self { deleted, timestamp, key: input.0 })
+        if !has_record {
+            let deleted = input.flag()?;
+            let timestamp = TimestampMs(input.varint()?);
+            return Ok(Self { deleted, timestamp, key: input.0, has_record });
+        }
+        input.version(WITH_RECORD)?;
+        let timestamp = TimestampMs(input.varint()?);
+        let (record, key) = parse(input.0)?;
+        Ok(Self { deleted: record.deleted, timestamp, key, has_record })
     }
 }

@@ -1,4 +1,4 @@
-//! Changes rows during apply. Every change goes through [`replace_old`], which keeps all keyspaces and the totals equal.
+//! Changes rows during apply. Every change goes through [`replace`], which keeps all keyspaces and the totals equal.
 
 use std::ops::{
     ControlFlow::{Break, Continue},
@@ -8,7 +8,13 @@ use std::ops::{
 use bytes::Bytes;
 
 use super::{
-    Row, Table, compaction::replaced, expiry, old_row::OldRow, pending::Pending, row::Listing,
+    Row, Table,
+    compaction::replaced,
+    expiry,
+    head::RowHead,
+    layout::{self, Place},
+    pending::Pending,
+    row::Listing,
 };
 use crate::{
     apply::Session,
@@ -18,74 +24,90 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// The row of a key, which may be a deletion.
-pub(super) fn row<V: View>(
+/// The current row of a key, which may be a deletion.
+pub(super) fn head<V: View>(
     session: &Session<'_, V>,
-    of: Incarnation,
+    (of, table): (Incarnation, &Table),
     key: &[u8],
-) -> Result<Option<Row>, ViewError> {
-    let stored = Pending::new(session, of).get(&keys::row(of, key))?;
-    stored.as_ref().map(Row::decode).transpose().map_err(ViewError::damaged("a table's row"))
+) -> Result<Option<RowHead>, ViewError> {
+    let found = layout::find(&Pending::new(session, of), (of, table), key)?;
+    let head = found.map(|(stored, is_apart)| RowHead::decode(&stored, key, is_apart));
+    head.transpose().map_err(ViewError::damaged("a table's row"))
 }
 
 /// A row that is still stored, with its record.
 pub(super) fn with_record<V: View>(
     session: &Session<'_, V>,
     of: Incarnation,
-    old: &OldRow,
+    head: &RowHead,
 ) -> Result<Row, ViewError> {
-    let listing = Listing { deleted: old.deleted, timestamp: old.timestamp, key: &old.key };
-    old.kept().map_or_else(|| listed_row(session, of, old.offset, &listing), Ok)
+    if let Some(row) = head.kept() {
+        return Ok(row);
+    }
+    let view = Pending::new(session, of);
+    let stored = view.get(&head.place.key(of, &head.key))?.ok_or_else(|| missing(head.offset))?;
+    layout::whole_row(&view, of, &stored)
 }
 
 /// The row with this offset, unless it was replaced.
-pub(super) fn row_at<V: View>(
+pub(super) fn head_at<V: View>(
     session: &Session<'_, V>,
-    of: Incarnation,
+    (of, table): (Incarnation, &Table),
     offset: Offset,
-) -> Result<Option<Row>, ViewError> {
+) -> Result<Option<RowHead>, ViewError> {
     let Some(listing) = Pending::new(session, of).get(&keys::row_by_offset(of, offset))? else {
         return Ok(None);
     };
     let listing =
         Listing::decode(&listing).map_err(ViewError::damaged("a table's list of rows"))?;
-    listed_row(session, of, offset, &listing).map(Some)
+    listed_head(session, (of, table), offset, &listing)
 }
 
-/// The row that a listing names.
-pub(super) fn listed_row<V: View>(
+/// The row that a listing names, unless it was replaced.
+pub(super) fn listed_head<V: View>(
     session: &Session<'_, V>,
-    of: Incarnation,
+    (of, table): (Incarnation, &Table),
     offset: Offset,
     listing: &Listing<'_>,
-) -> Result<Row, ViewError> {
-    let found = row(session, of, listing.key)?.filter(|row| row.offset == offset);
-    found.ok_or_else(|| ViewError::corrupt("a table", format!("row {offset} is missing")))
+) -> Result<Option<RowHead>, ViewError> {
+    match head(session, (of, table), listing.key)?.filter(|head| head.offset == offset) {
+        Some(head) => Ok(Some(head)),
+        None if listing.has_record && replaced::exists(session, of, offset)? => Ok(None),
+        None => Err(missing(offset)),
+    }
 }
 
-pub(super) fn has_offset<V: View>(
-    session: &Session<'_, V>,
-    of: Incarnation,
+fn missing(offset: Offset) -> ViewError {
+    ViewError::corrupt("a table", format!("row {offset} is missing"))
+}
+
+/// Removes a current row. The caller stores the log.
+pub(super) fn remove<V: View>(
+    session: &mut Session<'_, V>,
+    (of, table): (Incarnation, &mut Table),
+    key: &[u8],
     offset: Offset,
-) -> Result<bool, ViewError> {
-    Ok(Pending::new(session, of).get(&keys::row_by_offset(of, offset))?.is_some())
+) -> Result<(), ViewError> {
+    let old = head(session, (of, table), key)?.filter(|head| head.offset == offset);
+    replace(session, (of, table), Some(&old.ok_or_else(|| missing(offset))?), None)
+}
+
+/// Like [`replace`], for a record that the table may have had before. A copy can get such a record back.
+pub(super) fn reinstate<V: View>(
+    session: &mut Session<'_, V>,
+    (of, table): (Incarnation, &mut Table),
+    old: Option<&RowHead>,
+    new: &Row,
+) -> Result<(), ViewError> {
+    replaced::vacate(session, (of, table), new.offset)?;
+    replace(session, (of, table), old, Some(new))
 }
 
 /// `old` is the stored row of the key. The caller stores the log.
 pub(super) fn replace<V: View>(
     session: &mut Session<'_, V>,
-    table: (Incarnation, &mut Table),
-    old: Option<&Row>,
-    new: Option<&Row>,
-) -> Result<(), ViewError> {
-    replace_old(session, table, old.map(OldRow::whole).as_ref(), new)
-}
-
-/// The same for a row whose record may not be in memory.
-pub(super) fn replace_old<V: View>(
-    session: &mut Session<'_, V>,
     (of, table): (Incarnation, &mut Table),
-    old: Option<&OldRow>,
+    old: Option<&RowHead>,
     new: Option<&Row>,
 ) -> Result<(), ViewError> {
     if let Some((old, new)) = old.zip(new) {
@@ -94,23 +116,26 @@ pub(super) fn replace_old<V: View>(
             "only a later record replaces a row"
         );
     }
-    replaced::row_changed(session, (of, table), old, new)?;
+    let keeps_record = replaced::row_changed(session, (of, table), old, new)?;
+    let place = new.map(|new| Place::of(new, table, session.group.level));
     if let Some(old) = old {
         let less = |total: u64, part: u64| {
             let wrong = || ViewError::corrupt("a table's totals", "they count less than its rows");
             total.checked_sub(part).ok_or_else(wrong)
         };
-        let (keys, bytes) = old.size;
+        let (keys, bytes) = old.size();
         (table.keys, table.bytes) = (less(table.keys, keys)?, less(table.bytes, bytes)?);
         table.deletions = less(table.deletions, old.deleted.into())?;
         table.digest = table.digest.wrapping_sub(old.hash);
         expiry::forget(session, of, table, old);
-        session.set_row(keys::row_by_offset(of, old.offset), None);
-        if new.is_none() {
-            session.set_row(keys::row(of, &old.key), None);
+        if !keeps_record {
+            session.set_row(keys::row_by_offset(of, old.offset), None);
+        }
+        if place.is_none_or(|place| place.is_apart != old.place.is_apart) {
+            session.set_row(old.place.key(of, &old.key), None);
         }
     }
-    let Some(new) = new else { return Ok(()) };
+    let Some((new, place)) = new.zip(place) else { return Ok(()) };
     if new.deleted {
         let (offset, timestamp) = table.first_deletion;
         table.first_deletion = match table.deletions {
@@ -121,28 +146,35 @@ pub(super) fn replace_old<V: View>(
     }
     let (keys, bytes) = new.size();
     (table.keys, table.bytes) = (table.keys + keys, table.bytes + bytes);
-    table.digest = table.digest.wrapping_add(new.hash());
+    let head = RowHead::of(new, place);
+    table.digest = table.digest.wrapping_add(head.hash);
     expiry::track(session, of, table, new);
-    session.set_row(keys::row_by_offset(of, new.offset), Some(new.listing()));
-    session.set_row(keys::row(of, &new.key), Some(new.encode()));
+    put(session, of, new, &head);
     Ok(())
+}
+
+/// Writes both entries of a row, for the place in its head.
+pub(super) fn put<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    row: &Row,
+    head: &RowHead,
+) {
+    let by_offset = keys::row_by_offset(of, row.offset);
+    let by_key = head.place.key(of, &row.key);
+    if head.place.is_by_offset {
+        session.set_row(by_offset, Some(row.encode_by_offset()));
+        session.set_row(by_key, Some(head.encode()));
+    } else {
+        session.set_row(by_offset, Some(row.listing()));
+        session.set_row(by_key, Some(row.encode()));
+    }
 }
 
 /// Deletes all rows. The caller resets the totals, or deletes the log.
 pub(crate) fn clear<V: View>(session: &mut Session<'_, V>, of: Incarnation) {
     session.delete_rows_of(of, &OF_TABLE);
     session.cleared_tables.insert(of);
-}
-
-/// The first `limit` listings from an offset on, however the entries were divided among sessions.
-pub(super) fn listings<V: View>(
-    session: &Session<'_, V>,
-    of: Incarnation,
-    from: Offset,
-    limit: usize,
-) -> Result<Vec<(Key, Bytes)>, ViewError> {
-    let (from, to) = (keys::row_by_offset(of, from), keys::after_incarnation(ROW_BY_OFFSET, of));
-    first_stored(session, of, from..to, limit, usize::MAX)
 }
 
 /// The first `limit` entries in a range of one of the table's keyspaces, but none after their values
@@ -180,7 +212,8 @@ pub(super) fn forget_deletions<V: View>(
     if table.deletions == 0 || table.incomplete || !is_expired(session, timestamp) {
         return Ok(());
     }
-    for (key, listing) in listings(session, of, from, 2 * appended + TABLE_SWEEP)? {
+    let rest = keys::row_by_offset(of, from)..keys::after_incarnation(ROW_BY_OFFSET, of);
+    for (key, listing) in first_stored(session, of, rest, 2 * appended + TABLE_SWEEP, usize::MAX)? {
         let read =
             keys::parse_row_by_offset(&key).and_then(|at| Ok((at, Listing::decode(&listing)?)));
         let (offset, listing) = read.map_err(ViewError::damaged("a table's list of rows"))?;
@@ -189,9 +222,7 @@ pub(super) fn forget_deletions<V: View>(
             break;
         }
         if listing.deleted {
-            let missing = || ViewError::corrupt("a table", format!("row {offset} is missing"));
-            let old = row(session, of, listing.key)?.filter(|row| row.offset == offset);
-            replace(session, (of, table), Some(&old.ok_or_else(missing)?), None)?;
+            remove(session, (of, table), listing.key, offset)?;
         }
     }
     Ok(())

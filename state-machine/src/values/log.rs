@@ -154,7 +154,7 @@ impl LogMeta {
 
     /// What counts against its owner's quota: its batches and its rows.
     pub(crate) fn owned_bytes(&self) -> u64 {
-        self.stored_bytes() + self.table.as_ref().map_or(0, |table| table.bytes)
+        self.stored_bytes() + self.table.as_ref().map_or(0, |table| table.stored_bytes())
     }
 
     /// Number of readable records.
@@ -398,6 +398,7 @@ impl LogMeta {
             last_timestamp: self.last_timestamp,
             stored_bytes: self.stored_bytes(),
             sent_bytes: self.savings.in_topic.then(|| self.counted_bytes()),
+            sent_compressed: self.savings.total_bytes > self.total_bytes / 4,
             producers: self.producers,
             read_level: self.read_level,
             retention: self.retained.map(|retained| retained.retention),

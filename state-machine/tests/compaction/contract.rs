@@ -45,6 +45,10 @@ enum Step {
         lacks_rows: bool,
     },
     Restore,
+    /// The mirror reaches the level of 0.10.0, and perhaps the source too.
+    Upgrade {
+        both: bool,
+    },
     /// A reader begins at each site, and takes this many records in each fetch.
     Begin(usize),
     /// The readers whose bits are set fetch once.
@@ -63,6 +67,7 @@ fn a_step() -> impl Strategy<Value = Step> {
         2 => policy.prop_map(Step::SetPolicy),
         5 => prop::bool::weighted(0.1).prop_map(|lacks_rows| Step::Mirror { lacks_rows }),
         1 => Just(Step::Restore),
+        2 => any::<bool>().prop_map(|both| Step::Upgrade { both }),
         4 => (1..4_usize).prop_map(Step::Begin),
         5 => any::<u8>().prop_map(Step::Fetch),
     ]
@@ -173,6 +178,12 @@ impl World {
                     self.readers.retain(|reader| reader.site == 0);
                 }
                 mirror.ok(self.runner.next(update));
+            }
+            Step::Upgrade { both } => {
+                mirror.upgrade();
+                if both {
+                    source.upgrade();
+                }
             }
             Step::Restore => *source = source.restored(),
             Step::Begin(speed) => {

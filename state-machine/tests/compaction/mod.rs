@@ -2,6 +2,7 @@
 
 mod contract;
 mod forks;
+mod layout;
 pub(crate) mod site;
 
 use quorate_state_machine::{

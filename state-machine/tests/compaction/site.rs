@@ -83,6 +83,10 @@ impl Site {
         });
     }
 
+    pub fn upgrade(&mut self) {
+        self.ok(RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() });
+    }
+
     pub fn retain(&mut self) {
         self.ok(Retain { name: name(), incarnation: self.log().incarnation });
     }
@@ -102,6 +106,10 @@ impl Site {
             steps.next().expect("a table is not due forever");
             self.ok(step);
         }
+        self.verify();
+    }
+
+    pub fn verify(&self) {
         let reader = self.group.state.reader().unwrap();
         let mut check = RowCheck::default();
         while reader.check_rows(&self.log(), &mut check).unwrap() {}
@@ -189,7 +197,7 @@ impl Site {
             cursors: Vec::new(),
             finish: Some(finish),
         };
-        let mut site = Self::empty(FormatLevel::SAFEGUARDS);
+        let mut site = Self::empty(self.group.state.reader().unwrap().level());
         site.ok(MarkDigest);
         site.wait(self.elapsed_ms);
         site.ok(CopyLogs { logs: vec![copy] });

@@ -83,6 +83,7 @@ impl Log {
             created: TimestampMs(self.created),
             last_timestamp: TimestampMs(self.last_timestamp()),
             sent_bytes: None,
+            sent_compressed: false,
             stored_bytes: kept.map(|b| b.batch.body.plain_len() as u64).sum(),
             producers: self.producers.len() as u64,
             read_level: self.read_level,

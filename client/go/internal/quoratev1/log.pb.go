@@ -6246,9 +6246,12 @@ type ReadHeader struct {
 	Replicas []string `protobuf:"bytes,20,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Only for a table: a scan by offset has the compacted records from this offset to `start_offset`. It is
 	// Cleanup.first_offset, or 0. Nodes before 0.9.0 don't set it.
-	RowsFrom      *uint64 `protobuf:"varint,21,opt,name=rows_from,json=rowsFrom,proto3,oneof" json:"rows_from,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RowsFrom *uint64 `protobuf:"varint,21,opt,name=rows_from,json=rowsFrom,proto3,oneof" json:"rows_from,omitempty"`
+	// Only for a table, which stores its records uncompressed: Kafka's producers have saved at least a quarter of all its
+	// bytes by compression.
+	SentCompressed bool `protobuf:"varint,22,opt,name=sent_compressed,json=sentCompressed,proto3" json:"sent_compressed,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadHeader) Reset() {
@@ -6426,6 +6429,13 @@ func (x *ReadHeader) GetRowsFrom() uint64 {
 		return *x.RowsFrom
 	}
 	return 0
+}
+
+func (x *ReadHeader) GetSentCompressed() bool {
+	if x != nil {
+		return x.SentCompressed
+	}
+	return false
 }
 
 // Where to start reading.
@@ -6706,7 +6716,9 @@ type TaggedRead struct {
 	// Time limit for this read, like the deadline of a call. 0: 30 s.
 	TimeoutMs uint64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Instead of `read`.
-	Get           *GetKeysRequest `protobuf:"bytes,4,opt,name=get,proto3" json:"get,omitempty"`
+	Get *GetKeysRequest `protobuf:"bytes,4,opt,name=get,proto3" json:"get,omitempty"`
+	// Instead of `read`, if the response has the header quorate-accepts-calls.
+	Call          *SmallCall `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6769,6 +6781,340 @@ func (x *TaggedRead) GetGet() *GetKeysRequest {
 	return nil
 }
 
+func (x *TaggedRead) GetCall() *SmallCall {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+// A call that a client makes for many logs at once. It means the same as the RPC of its name, and keeps no order with
+// others. One of more than 8 KiB, with long lists, or for all cursors of a log gets CALL_READ_LARGE, and has no effect.
+// If the stream ends with an ErrorDetail, that has the effect of all unanswered calls.
+type SmallCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Request:
+	//
+	//	*SmallCall_DescribeLog
+	//	*SmallCall_DescribeCursors
+	//	*SmallCall_Claim
+	//	*SmallCall_Acknowledge
+	//	*SmallCall_CommitCursor
+	//	*SmallCall_DeleteCursor
+	//	*SmallCall_AppendMulti
+	Request       isSmallCall_Request `protobuf_oneof:"request"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SmallCall) Reset() {
+	*x = SmallCall{}
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SmallCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SmallCall) ProtoMessage() {}
+
+func (x *SmallCall) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SmallCall.ProtoReflect.Descriptor instead.
+func (*SmallCall) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *SmallCall) GetRequest() isSmallCall_Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *SmallCall) GetDescribeLog() *DescribeLogRequest {
+	if x != nil {
+		if x, ok := x.Request.(*SmallCall_DescribeLog); ok {
+			return x.DescribeLog
+		}
+	}
+	return nil
+}
+
+func (x *SmallCall) GetDescribeCursors() *DescribeCursorsRequest {
+	if x != nil {
+		if x, ok := x.Request.(*SmallCall_DescribeCursors); ok {
+			return x.DescribeCursors
+		}
+	}
+	return nil
+}
+
+func (x *SmallCall) GetClaim() *ClaimRequest {
+	if x != nil {
+		if x, ok := x.Request.(*SmallCall_Claim); ok {
+			return x.Claim
+		}
+	}
+	return nil
+}
+
+func (x *SmallCall) GetAcknowledge() *AcknowledgeRequest {
+	if x != nil {
+		if x, ok := x.Request.(*SmallCall_Acknowledge); ok {
+			return x.Acknowledge
+		}
+	}
+	return nil
+}
+
+func (x *SmallCall) GetCommitCursor() *CommitCursorRequest {
+	if x != nil {
+		if x, ok := x.Request.(*SmallCall_CommitCursor); ok {
+			return x.CommitCursor
+		}
+	}
+	return nil
+}
+
+func (x *SmallCall) GetDeleteCursor() *DeleteCursorRequest {
+	if x != nil {
+		if x, ok := x.Request.(*SmallCall_DeleteCursor); ok {
+			return x.DeleteCursor
+		}
+	}
+	return nil
+}
+
+func (x *SmallCall) GetAppendMulti() *AppendMultiRequest {
+	if x != nil {
+		if x, ok := x.Request.(*SmallCall_AppendMulti); ok {
+			return x.AppendMulti
+		}
+	}
+	return nil
+}
+
+type isSmallCall_Request interface {
+	isSmallCall_Request()
+}
+
+type SmallCall_DescribeLog struct {
+	DescribeLog *DescribeLogRequest `protobuf:"bytes,1,opt,name=describe_log,json=describeLog,proto3,oneof"`
+}
+
+type SmallCall_DescribeCursors struct {
+	DescribeCursors *DescribeCursorsRequest `protobuf:"bytes,2,opt,name=describe_cursors,json=describeCursors,proto3,oneof"`
+}
+
+type SmallCall_Claim struct {
+	Claim *ClaimRequest `protobuf:"bytes,3,opt,name=claim,proto3,oneof"`
+}
+
+type SmallCall_Acknowledge struct {
+	Acknowledge *AcknowledgeRequest `protobuf:"bytes,4,opt,name=acknowledge,proto3,oneof"`
+}
+
+type SmallCall_CommitCursor struct {
+	CommitCursor *CommitCursorRequest `protobuf:"bytes,5,opt,name=commit_cursor,json=commitCursor,proto3,oneof"`
+}
+
+type SmallCall_DeleteCursor struct {
+	DeleteCursor *DeleteCursorRequest `protobuf:"bytes,6,opt,name=delete_cursor,json=deleteCursor,proto3,oneof"`
+}
+
+type SmallCall_AppendMulti struct {
+	AppendMulti *AppendMultiRequest `protobuf:"bytes,7,opt,name=append_multi,json=appendMulti,proto3,oneof"`
+}
+
+func (*SmallCall_DescribeLog) isSmallCall_Request() {}
+
+func (*SmallCall_DescribeCursors) isSmallCall_Request() {}
+
+func (*SmallCall_Claim) isSmallCall_Request() {}
+
+func (*SmallCall_Acknowledge) isSmallCall_Request() {}
+
+func (*SmallCall_CommitCursor) isSmallCall_Request() {}
+
+func (*SmallCall_DeleteCursor) isSmallCall_Request() {}
+
+func (*SmallCall_AppendMulti) isSmallCall_Request() {}
+
+type SmallAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Response:
+	//
+	//	*SmallAnswer_DescribeLog
+	//	*SmallAnswer_DescribeCursors
+	//	*SmallAnswer_Claim
+	//	*SmallAnswer_Acknowledge
+	//	*SmallAnswer_CommitCursor
+	//	*SmallAnswer_DeleteCursor
+	//	*SmallAnswer_AppendMulti
+	Response      isSmallAnswer_Response `protobuf_oneof:"response"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SmallAnswer) Reset() {
+	*x = SmallAnswer{}
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SmallAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SmallAnswer) ProtoMessage() {}
+
+func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SmallAnswer.ProtoReflect.Descriptor instead.
+func (*SmallAnswer) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *SmallAnswer) GetResponse() isSmallAnswer_Response {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+func (x *SmallAnswer) GetDescribeLog() *DescribeLogResponse {
+	if x != nil {
+		if x, ok := x.Response.(*SmallAnswer_DescribeLog); ok {
+			return x.DescribeLog
+		}
+	}
+	return nil
+}
+
+func (x *SmallAnswer) GetDescribeCursors() *DescribeCursorsResponse {
+	if x != nil {
+		if x, ok := x.Response.(*SmallAnswer_DescribeCursors); ok {
+			return x.DescribeCursors
+		}
+	}
+	return nil
+}
+
+func (x *SmallAnswer) GetClaim() *ClaimResponse {
+	if x != nil {
+		if x, ok := x.Response.(*SmallAnswer_Claim); ok {
+			return x.Claim
+		}
+	}
+	return nil
+}
+
+func (x *SmallAnswer) GetAcknowledge() *AcknowledgeResponse {
+	if x != nil {
+		if x, ok := x.Response.(*SmallAnswer_Acknowledge); ok {
+			return x.Acknowledge
+		}
+	}
+	return nil
+}
+
+func (x *SmallAnswer) GetCommitCursor() *CommitCursorResponse {
+	if x != nil {
+		if x, ok := x.Response.(*SmallAnswer_CommitCursor); ok {
+			return x.CommitCursor
+		}
+	}
+	return nil
+}
+
+func (x *SmallAnswer) GetDeleteCursor() *DeleteCursorResponse {
+	if x != nil {
+		if x, ok := x.Response.(*SmallAnswer_DeleteCursor); ok {
+			return x.DeleteCursor
+		}
+	}
+	return nil
+}
+
+func (x *SmallAnswer) GetAppendMulti() *AppendMultiResponse {
+	if x != nil {
+		if x, ok := x.Response.(*SmallAnswer_AppendMulti); ok {
+			return x.AppendMulti
+		}
+	}
+	return nil
+}
+
+type isSmallAnswer_Response interface {
+	isSmallAnswer_Response()
+}
+
+type SmallAnswer_DescribeLog struct {
+	DescribeLog *DescribeLogResponse `protobuf:"bytes,1,opt,name=describe_log,json=describeLog,proto3,oneof"`
+}
+
+type SmallAnswer_DescribeCursors struct {
+	DescribeCursors *DescribeCursorsResponse `protobuf:"bytes,2,opt,name=describe_cursors,json=describeCursors,proto3,oneof"`
+}
+
+type SmallAnswer_Claim struct {
+	Claim *ClaimResponse `protobuf:"bytes,3,opt,name=claim,proto3,oneof"`
+}
+
+type SmallAnswer_Acknowledge struct {
+	Acknowledge *AcknowledgeResponse `protobuf:"bytes,4,opt,name=acknowledge,proto3,oneof"`
+}
+
+type SmallAnswer_CommitCursor struct {
+	CommitCursor *CommitCursorResponse `protobuf:"bytes,5,opt,name=commit_cursor,json=commitCursor,proto3,oneof"`
+}
+
+type SmallAnswer_DeleteCursor struct {
+	DeleteCursor *DeleteCursorResponse `protobuf:"bytes,6,opt,name=delete_cursor,json=deleteCursor,proto3,oneof"`
+}
+
+type SmallAnswer_AppendMulti struct {
+	AppendMulti *AppendMultiResponse `protobuf:"bytes,7,opt,name=append_multi,json=appendMulti,proto3,oneof"`
+}
+
+func (*SmallAnswer_DescribeLog) isSmallAnswer_Response() {}
+
+func (*SmallAnswer_DescribeCursors) isSmallAnswer_Response() {}
+
+func (*SmallAnswer_Claim) isSmallAnswer_Response() {}
+
+func (*SmallAnswer_Acknowledge) isSmallAnswer_Response() {}
+
+func (*SmallAnswer_CommitCursor) isSmallAnswer_Response() {}
+
+func (*SmallAnswer_DeleteCursor) isSmallAnswer_Response() {}
+
+func (*SmallAnswer_AppendMulti) isSmallAnswer_Response() {}
+
 type ReadManyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Answers       []*ReadAnswer          `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
@@ -6778,7 +7124,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6790,7 +7136,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6803,7 +7149,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -6823,6 +7169,7 @@ type ReadAnswer struct {
 	//	*ReadAnswer_Error
 	//	*ReadAnswer_CallRead
 	//	*ReadAnswer_Rows
+	//	*ReadAnswer_Call
 	Result        isReadAnswer_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6830,7 +7177,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6842,7 +7189,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6855,7 +7202,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -6908,6 +7255,15 @@ func (x *ReadAnswer) GetRows() *GetKeysResponse {
 	return nil
 }
 
+func (x *ReadAnswer) GetCall() *SmallAnswer {
+	if x != nil {
+		if x, ok := x.Result.(*ReadAnswer_Call); ok {
+			return x.Call
+		}
+	}
+	return nil
+}
+
 type isReadAnswer_Result interface {
 	isReadAnswer_Result()
 }
@@ -6922,13 +7278,18 @@ type ReadAnswer_Error struct {
 }
 
 type ReadAnswer_CallRead struct {
-	// The read can't be answered on this stream. Nothing is wrong with it: send it again with Read or GetKeys.
+	// The read can't be answered on this stream. Nothing is wrong with it: send it again as a call of its own.
 	CallRead CallRead `protobuf:"varint,4,opt,name=call_read,json=callRead,proto3,enum=quorate.v1.CallRead,oneof"`
 }
 
 type ReadAnswer_Rows struct {
 	// The answer to TaggedRead.get.
 	Rows *GetKeysResponse `protobuf:"bytes,5,opt,name=rows,proto3,oneof"`
+}
+
+type ReadAnswer_Call struct {
+	// The answer to TaggedRead.call.
+	Call *SmallAnswer `protobuf:"bytes,6,opt,name=call,proto3,oneof"`
 }
 
 func (*ReadAnswer_Ok) isReadAnswer_Result() {}
@@ -6938,6 +7299,8 @@ func (*ReadAnswer_Error) isReadAnswer_Result() {}
 func (*ReadAnswer_CallRead) isReadAnswer_Result() {}
 
 func (*ReadAnswer_Rows) isReadAnswer_Result() {}
+
+func (*ReadAnswer_Call) isReadAnswer_Result() {}
 
 type TailRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6955,14 +7318,17 @@ type TailRequest struct {
 	// read. Trims don't end such a tail. Not together with `filter`. Releases before 0.8.0 ignore this.
 	OffsetsOnly bool `protobuf:"varint,7,opt,name=offsets_only,json=offsetsOnly,proto3" json:"offsets_only,omitempty"`
 	// As in ReadRequest.
-	Packings      []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
+	Packings []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
+	// Only in TailMany: a GroupProof may replace the headers while the log doesn't change. Nodes do that for linearizable
+	// tails with the default interval, except on a mirror's copy. Releases before 0.10.0 ignore this.
+	AcceptsProofs bool `protobuf:"varint,9,opt,name=accepts_proofs,json=acceptsProofs,proto3" json:"accepts_proofs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6974,7 +7340,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6987,7 +7353,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -7046,6 +7412,13 @@ func (x *TailRequest) GetPackings() []Packing {
 	return nil
 }
 
+func (x *TailRequest) GetAcceptsProofs() bool {
+	if x != nil {
+		return x.AcceptsProofs
+	}
+	return false
+}
+
 // The fields take effect in their order. Credits and closes for tails that have ended are ignored.
 type TailManyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7060,7 +7433,7 @@ type TailManyRequest struct {
 
 func (x *TailManyRequest) Reset() {
 	*x = TailManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7445,7 @@ func (x *TailManyRequest) String() string {
 func (*TailManyRequest) ProtoMessage() {}
 
 func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7458,7 @@ func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyRequest.ProtoReflect.Descriptor instead.
 func (*TailManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TailManyRequest) GetOpen() []*TaggedTail {
@@ -7120,7 +7493,7 @@ type TaggedTail struct {
 
 func (x *TaggedTail) Reset() {
 	*x = TaggedTail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7132,7 +7505,7 @@ func (x *TaggedTail) String() string {
 func (*TaggedTail) ProtoMessage() {}
 
 func (x *TaggedTail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7145,7 +7518,7 @@ func (x *TaggedTail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedTail.ProtoReflect.Descriptor instead.
 func (*TaggedTail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TaggedTail) GetTag() uint64 {
@@ -7175,7 +7548,7 @@ type TailCredit struct {
 
 func (x *TailCredit) Reset() {
 	*x = TailCredit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7187,7 +7560,7 @@ func (x *TailCredit) String() string {
 func (*TailCredit) ProtoMessage() {}
 
 func (x *TailCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7200,7 +7573,7 @@ func (x *TailCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
 func (*TailCredit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TailCredit) GetTag() uint64 {
@@ -7227,7 +7600,7 @@ type TailManyResponse struct {
 
 func (x *TailManyResponse) Reset() {
 	*x = TailManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7239,7 +7612,7 @@ func (x *TailManyResponse) String() string {
 func (*TailManyResponse) ProtoMessage() {}
 
 func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7252,7 +7625,7 @@ func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyResponse.ProtoReflect.Descriptor instead.
 func (*TailManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TailManyResponse) GetAnswers() []*TailAnswer {
@@ -7269,6 +7642,8 @@ type TailAnswer struct {
 	//
 	//	*TailAnswer_Ok
 	//	*TailAnswer_Error
+	//	*TailAnswer_Quiet
+	//	*TailAnswer_Proof
 	Result isTailAnswer_Result `protobuf_oneof:"result"`
 	// See TailCredit.
 	CostBytes     uint32 `protobuf:"varint,4,opt,name=cost_bytes,json=costBytes,proto3" json:"cost_bytes,omitempty"`
@@ -7278,7 +7653,7 @@ type TailAnswer struct {
 
 func (x *TailAnswer) Reset() {
 	*x = TailAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7290,7 +7665,7 @@ func (x *TailAnswer) String() string {
 func (*TailAnswer) ProtoMessage() {}
 
 func (x *TailAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7303,7 +7678,7 @@ func (x *TailAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailAnswer.ProtoReflect.Descriptor instead.
 func (*TailAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *TailAnswer) GetTag() uint64 {
@@ -7338,6 +7713,24 @@ func (x *TailAnswer) GetError() *ErrorDetail {
 	return nil
 }
 
+func (x *TailAnswer) GetQuiet() *ReadResponse {
+	if x != nil {
+		if x, ok := x.Result.(*TailAnswer_Quiet); ok {
+			return x.Quiet
+		}
+	}
+	return nil
+}
+
+func (x *TailAnswer) GetProof() *GroupProof {
+	if x != nil {
+		if x, ok := x.Result.(*TailAnswer_Proof); ok {
+			return x.Proof
+		}
+	}
+	return nil
+}
+
 func (x *TailAnswer) GetCostBytes() uint32 {
 	if x != nil {
 		return x.CostBytes
@@ -7358,9 +7751,87 @@ type TailAnswer_Error struct {
 	Error *ErrorDetail `protobuf:"bytes,3,opt,name=error,proto3,oneof"`
 }
 
+type TailAnswer_Quiet struct {
+	// Only with `accepts_proofs`: a message with a header and no records. From here on the tail is quiet, until its next
+	// answer or until a GroupProof lists it.
+	Quiet *ReadResponse `protobuf:"bytes,5,opt,name=quiet,proto3,oneof"`
+}
+
+type TailAnswer_Proof struct {
+	// It concerns no single tail, so the tag means nothing.
+	Proof *GroupProof `protobuf:"bytes,6,opt,name=proof,proto3,oneof"`
+}
+
 func (*TailAnswer_Ok) isTailAnswer_Result() {}
 
 func (*TailAnswer_Error) isTailAnswer_Result() {}
+
+func (*TailAnswer_Quiet) isTailAnswer_Result() {}
+
+func (*TailAnswer_Proof) isTailAnswer_Result() {}
+
+// Comes about once a second for each group with quiet tails. Their logs are still as their last headers show them.
+type GroupProof struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Replaces the age in those headers. Absent if the node has no proof; `ended` then has all quiet tails of the group.
+	AgeMs *uint64 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
+	// The tags of tails that this proof doesn't cover. They are not quiet any more.
+	Ended         []uint64 `protobuf:"varint,3,rep,packed,name=ended,proto3" json:"ended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupProof) Reset() {
+	*x = GroupProof{}
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupProof) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupProof) ProtoMessage() {}
+
+func (x *GroupProof) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupProof.ProtoReflect.Descriptor instead.
+func (*GroupProof) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *GroupProof) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *GroupProof) GetAgeMs() uint64 {
+	if x != nil && x.AgeMs != nil {
+		return *x.AgeMs
+	}
+	return 0
+}
+
+func (x *GroupProof) GetEnded() []uint64 {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
 
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7384,7 +7855,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7867,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7880,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -7484,7 +7955,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7496,7 +7967,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7509,7 +7980,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -7601,7 +8072,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7613,7 +8084,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7626,7 +8097,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -7668,7 +8139,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7680,7 +8151,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7693,7 +8164,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -7738,7 +8209,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7750,7 +8221,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7763,7 +8234,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -7806,7 +8277,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7818,7 +8289,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7831,7 +8302,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -7861,14 +8332,17 @@ type TableInfo struct {
 	// Number of rows that have Record.ttl_ms.
 	KeysWithTtl uint64 `protobuf:"varint,5,opt,name=keys_with_ttl,json=keysWithTtl,proto3" json:"keys_with_ttl,omitempty"`
 	// Rows stay past their time to live, as they do after a restore. See SetTableLimitsRequest.expiry.
-	ExpiryOff     bool `protobuf:"varint,6,opt,name=expiry_off,json=expiryOff,proto3" json:"expiry_off,omitempty"`
+	ExpiryOff bool `protobuf:"varint,6,opt,name=expiry_off,json=expiryOff,proto3" json:"expiry_off,omitempty"`
+	// Size of the values that a compacted topic keeps until the records that replaced them are compacted. They count in
+	// quotas, but not in `bytes`.
+	ReplacedBytes uint64 `protobuf:"varint,7,opt,name=replaced_bytes,json=replacedBytes,proto3" json:"replaced_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7880,7 +8354,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7893,7 +8367,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -7938,6 +8412,13 @@ func (x *TableInfo) GetExpiryOff() bool {
 	return false
 }
 
+func (x *TableInfo) GetReplacedBytes() uint64 {
+	if x != nil {
+		return x.ReplacedBytes
+	}
+	return 0
+}
+
 // Matches a key that is one of `keys`, or starts with one of `prefixes`. The empty prefix matches all. Together at least
 // one, and at most 1000.
 type KeyFilter struct {
@@ -7950,7 +8431,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7962,7 +8443,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7975,7 +8456,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -8006,7 +8487,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8018,7 +8499,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8031,7 +8512,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -8073,7 +8554,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8085,7 +8566,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8098,7 +8579,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -8139,14 +8620,16 @@ type ScanTableRequest struct {
 	// Leave out values and headers. Releases before 0.9.0 send them.
 	KeysOnly bool `protobuf:"varint,10,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// Send the same range from its last key to its first. Not together with `from_offset`.
-	Reverse       bool `protobuf:"varint,11,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	Reverse bool `protobuf:"varint,11,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	// With `from_offset`: stop at the log's start. Releases before 0.10.0 ignore this.
+	CompactedOnly bool `protobuf:"varint,12,opt,name=compacted_only,json=compactedOnly,proto3" json:"compacted_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8641,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8654,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -8251,6 +8734,13 @@ func (x *ScanTableRequest) GetReverse() bool {
 	return false
 }
 
+func (x *ScanTableRequest) GetCompactedOnly() bool {
+	if x != nil {
+		return x.CompactedOnly
+	}
+	return false
+}
+
 type ScanTableResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only in the first message.
@@ -8264,7 +8754,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8276,7 +8766,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8289,7 +8779,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -8332,7 +8822,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8344,7 +8834,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8357,7 +8847,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -8427,7 +8917,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8439,7 +8929,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8452,7 +8942,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -8515,7 +9005,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8527,7 +9017,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8540,7 +9030,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -8590,7 +9080,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8602,7 +9092,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8615,7 +9105,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -8688,7 +9178,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8700,7 +9190,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8713,7 +9203,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -9341,7 +9831,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1b\n" +
-	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xf4\x05\n" +
+	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\x9d\x06\n" +
 	"\n" +
 	"ReadHeader\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
@@ -9366,7 +9856,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x18\n" +
 	"\adrained\x18\x13 \x01(\bR\adrained\x12\x1a\n" +
 	"\breplicas\x18\x14 \x03(\tR\breplicas\x12 \n" +
-	"\trows_from\x18\x15 \x01(\x04H\x01R\browsFrom\x88\x01\x01B\t\n" +
+	"\trows_from\x18\x15 \x01(\x04H\x01R\browsFrom\x88\x01\x01\x12'\n" +
+	"\x0fsent_compressed\x18\x16 \x01(\bR\x0esentCompressedB\t\n" +
 	"\a_age_msB\f\n" +
 	"\n" +
 	"_rows_from\"\x99\x01\n" +
@@ -9390,24 +9881,45 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"_to_offsetB\x0e\n" +
 	"\f_incarnation\"?\n" +
 	"\x0fReadManyRequest\x12,\n" +
-	"\x05reads\x18\x01 \x03(\v2\x16.quorate.v1.TaggedReadR\x05reads\"\x98\x01\n" +
+	"\x05reads\x18\x01 \x03(\v2\x16.quorate.v1.TaggedReadR\x05reads\"\xc3\x01\n" +
 	"\n" +
 	"TaggedRead\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12+\n" +
 	"\x04read\x18\x02 \x01(\v2\x17.quorate.v1.ReadRequestR\x04read\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x12,\n" +
-	"\x03get\x18\x04 \x01(\v2\x1a.quorate.v1.GetKeysRequestR\x03get\"D\n" +
+	"\x03get\x18\x04 \x01(\v2\x1a.quorate.v1.GetKeysRequestR\x03get\x12)\n" +
+	"\x04call\x18\x05 \x01(\v2\x15.quorate.v1.SmallCallR\x04call\"\xf7\x03\n" +
+	"\tSmallCall\x12C\n" +
+	"\fdescribe_log\x18\x01 \x01(\v2\x1e.quorate.v1.DescribeLogRequestH\x00R\vdescribeLog\x12O\n" +
+	"\x10describe_cursors\x18\x02 \x01(\v2\".quorate.v1.DescribeCursorsRequestH\x00R\x0fdescribeCursors\x120\n" +
+	"\x05claim\x18\x03 \x01(\v2\x18.quorate.v1.ClaimRequestH\x00R\x05claim\x12B\n" +
+	"\vacknowledge\x18\x04 \x01(\v2\x1e.quorate.v1.AcknowledgeRequestH\x00R\vacknowledge\x12F\n" +
+	"\rcommit_cursor\x18\x05 \x01(\v2\x1f.quorate.v1.CommitCursorRequestH\x00R\fcommitCursor\x12F\n" +
+	"\rdelete_cursor\x18\x06 \x01(\v2\x1f.quorate.v1.DeleteCursorRequestH\x00R\fdeleteCursor\x12C\n" +
+	"\fappend_multi\x18\a \x01(\v2\x1e.quorate.v1.AppendMultiRequestH\x00R\vappendMultiB\t\n" +
+	"\arequest\"\x81\x04\n" +
+	"\vSmallAnswer\x12D\n" +
+	"\fdescribe_log\x18\x01 \x01(\v2\x1f.quorate.v1.DescribeLogResponseH\x00R\vdescribeLog\x12P\n" +
+	"\x10describe_cursors\x18\x02 \x01(\v2#.quorate.v1.DescribeCursorsResponseH\x00R\x0fdescribeCursors\x121\n" +
+	"\x05claim\x18\x03 \x01(\v2\x19.quorate.v1.ClaimResponseH\x00R\x05claim\x12C\n" +
+	"\vacknowledge\x18\x04 \x01(\v2\x1f.quorate.v1.AcknowledgeResponseH\x00R\vacknowledge\x12G\n" +
+	"\rcommit_cursor\x18\x05 \x01(\v2 .quorate.v1.CommitCursorResponseH\x00R\fcommitCursor\x12G\n" +
+	"\rdelete_cursor\x18\x06 \x01(\v2 .quorate.v1.DeleteCursorResponseH\x00R\fdeleteCursor\x12D\n" +
+	"\fappend_multi\x18\a \x01(\v2\x1f.quorate.v1.AppendMultiResponseH\x00R\vappendMultiB\n" +
+	"\n" +
+	"\bresponse\"D\n" +
 	"\x10ReadManyResponse\x120\n" +
-	"\aanswers\x18\x01 \x03(\v2\x16.quorate.v1.ReadAnswerR\aanswers\"\xed\x01\n" +
+	"\aanswers\x18\x01 \x03(\v2\x16.quorate.v1.ReadAnswerR\aanswers\"\x9c\x02\n" +
 	"\n" +
 	"ReadAnswer\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12*\n" +
 	"\x02ok\x18\x02 \x01(\v2\x18.quorate.v1.ReadResponseH\x00R\x02ok\x12/\n" +
 	"\x05error\x18\x03 \x01(\v2\x17.quorate.v1.ErrorDetailH\x00R\x05error\x123\n" +
 	"\tcall_read\x18\x04 \x01(\x0e2\x14.quorate.v1.CallReadH\x00R\bcallRead\x121\n" +
-	"\x04rows\x18\x05 \x01(\v2\x1b.quorate.v1.GetKeysResponseH\x00R\x04rowsB\b\n" +
-	"\x06result\"\xec\x02\n" +
+	"\x04rows\x18\x05 \x01(\v2\x1b.quorate.v1.GetKeysResponseH\x00R\x04rows\x12-\n" +
+	"\x04call\x18\x06 \x01(\v2\x17.quorate.v1.SmallAnswerH\x00R\x04callB\b\n" +
+	"\x06result\"\x93\x03\n" +
 	"\vTailRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
 	"\x04from\x18\x02 \x01(\v2\x14.quorate.v1.ReadFromR\x04from\x129\n" +
@@ -9416,7 +9928,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x12header_interval_ms\x18\x05 \x01(\x04R\x10headerIntervalMs\x12-\n" +
 	"\x06filter\x18\x06 \x01(\v2\x15.quorate.v1.KeyFilterR\x06filter\x12!\n" +
 	"\foffsets_only\x18\a \x01(\bR\voffsetsOnly\x12/\n" +
-	"\bpackings\x18\b \x03(\x0e2\x13.quorate.v1.PackingR\bpackingsB\x0e\n" +
+	"\bpackings\x18\b \x03(\x0e2\x13.quorate.v1.PackingR\bpackings\x12%\n" +
+	"\x0eaccepts_proofs\x18\t \x01(\bR\racceptsProofsB\x0e\n" +
 	"\f_incarnation\"\x85\x01\n" +
 	"\x0fTailManyRequest\x12*\n" +
 	"\x04open\x18\x01 \x03(\v2\x16.quorate.v1.TaggedTailR\x04open\x120\n" +
@@ -9431,15 +9944,23 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"D\n" +
 	"\x10TailManyResponse\x120\n" +
-	"\aanswers\x18\x01 \x03(\v2\x16.quorate.v1.TailAnswerR\aanswers\"\xa4\x01\n" +
+	"\aanswers\x18\x01 \x03(\v2\x16.quorate.v1.TailAnswerR\aanswers\"\x86\x02\n" +
 	"\n" +
 	"TailAnswer\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12*\n" +
 	"\x02ok\x18\x02 \x01(\v2\x18.quorate.v1.ReadResponseH\x00R\x02ok\x12/\n" +
-	"\x05error\x18\x03 \x01(\v2\x17.quorate.v1.ErrorDetailH\x00R\x05error\x12\x1d\n" +
+	"\x05error\x18\x03 \x01(\v2\x17.quorate.v1.ErrorDetailH\x00R\x05error\x120\n" +
+	"\x05quiet\x18\x05 \x01(\v2\x18.quorate.v1.ReadResponseH\x00R\x05quiet\x12.\n" +
+	"\x05proof\x18\x06 \x01(\v2\x16.quorate.v1.GroupProofH\x00R\x05proof\x12\x1d\n" +
 	"\n" +
 	"cost_bytes\x18\x04 \x01(\rR\tcostBytesB\b\n" +
-	"\x06result\"\x8d\x02\n" +
+	"\x06result\"_\n" +
+	"\n" +
+	"GroupProof\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
+	"\x06age_ms\x18\x02 \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12\x14\n" +
+	"\x05ended\x18\x03 \x03(\x04R\x05endedB\t\n" +
+	"\a_age_ms\"\x8d\x02\n" +
 	"\fReadResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x121\n" +
 	"\abatches\x18\x02 \x03(\v2\x17.quorate.v1.StoredBatchR\abatches\x12\x1a\n" +
@@ -9491,7 +10012,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"_max_bytes\"s\n" +
 	"\rCleanupChange\x12-\n" +
 	"\acleanup\x18\x01 \x01(\v2\x13.quorate.v1.CleanupR\acleanup\x123\n" +
-	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\xc9\x01\n" +
+	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\xf0\x01\n" +
 	"\tTableInfo\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12/\n" +
@@ -9501,7 +10022,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"incomplete\x12\"\n" +
 	"\rkeys_with_ttl\x18\x05 \x01(\x04R\vkeysWithTtl\x12\x1d\n" +
 	"\n" +
-	"expiry_off\x18\x06 \x01(\bR\texpiryOff\";\n" +
+	"expiry_off\x18\x06 \x01(\bR\texpiryOff\x12%\n" +
+	"\x0ereplaced_bytes\x18\a \x01(\x04R\rreplacedBytes\";\n" +
 	"\tKeyFilter\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1a\n" +
 	"\bprefixes\x18\x02 \x03(\fR\bprefixes\"\xa8\x01\n" +
@@ -9513,7 +10035,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\f_incarnation\"f\n" +
 	"\x0fGetKeysResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
-	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\x95\x03\n" +
+	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\xbc\x03\n" +
 	"\x10ScanTableRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x19\n" +
@@ -9527,7 +10049,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tmax_bytes\x18\t \x01(\x04R\bmaxBytes\x12\x1b\n" +
 	"\tkeys_only\x18\n" +
 	" \x01(\bR\bkeysOnly\x12\x18\n" +
-	"\areverse\x18\v \x01(\bR\areverseB\t\n" +
+	"\areverse\x18\v \x01(\bR\areverse\x12%\n" +
+	"\x0ecompacted_only\x18\f \x01(\bR\rcompactedOnlyB\t\n" +
 	"\a_to_keyB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
 	"\f_from_offset\"\x84\x01\n" +
@@ -9758,7 +10281,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
 	(Ack)(0),                        // 1: quorate.v1.Ack
@@ -9849,31 +10372,34 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*ReadRequest)(nil),             // 86: quorate.v1.ReadRequest
 	(*ReadManyRequest)(nil),         // 87: quorate.v1.ReadManyRequest
 	(*TaggedRead)(nil),              // 88: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 89: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 90: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 91: quorate.v1.TailRequest
-	(*TailManyRequest)(nil),         // 92: quorate.v1.TailManyRequest
-	(*TaggedTail)(nil),              // 93: quorate.v1.TaggedTail
-	(*TailCredit)(nil),              // 94: quorate.v1.TailCredit
-	(*TailManyResponse)(nil),        // 95: quorate.v1.TailManyResponse
-	(*TailAnswer)(nil),              // 96: quorate.v1.TailAnswer
-	(*ReadResponse)(nil),            // 97: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 98: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 99: quorate.v1.Row
-	(*TableLimits)(nil),             // 100: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 101: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 102: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 103: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 104: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 105: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 106: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 107: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 108: quorate.v1.ScanTableResponse
-	(*DeleteRowsRequest)(nil),       // 109: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 110: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 111: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 112: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 113: quorate.v1.ErrorDetail
+	(*SmallCall)(nil),               // 89: quorate.v1.SmallCall
+	(*SmallAnswer)(nil),             // 90: quorate.v1.SmallAnswer
+	(*ReadManyResponse)(nil),        // 91: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 92: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 93: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 94: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 95: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 96: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 97: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 98: quorate.v1.TailAnswer
+	(*GroupProof)(nil),              // 99: quorate.v1.GroupProof
+	(*ReadResponse)(nil),            // 100: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 101: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 102: quorate.v1.Row
+	(*TableLimits)(nil),             // 103: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 104: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 105: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 106: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 107: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 108: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 109: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 110: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 111: quorate.v1.ScanTableResponse
+	(*DeleteRowsRequest)(nil),       // 112: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 113: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 114: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 115: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 116: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	15,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -9891,7 +10417,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	23,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	24,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	113, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	116, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	22,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	64,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -9899,7 +10425,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
 	36,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
 	35,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	103, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	106, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
 	33,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
 	32,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
 	34,  // 26: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
@@ -9907,7 +10433,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	4,   // 28: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
 	36,  // 29: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
 	35,  // 30: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	100, // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	103, // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
 	33,  // 32: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
 	31,  // 33: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
 	30,  // 34: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
@@ -9967,113 +10493,131 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	0,   // 88: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
 	88,  // 89: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
 	86,  // 90: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	105, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	90,  // 92: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	97,  // 93: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	113, // 94: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	8,   // 95: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	106, // 96: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	85,  // 97: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	81,  // 98: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	104, // 99: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	0,   // 100: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
-	93,  // 101: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
-	94,  // 102: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
-	91,  // 103: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
-	96,  // 104: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
-	97,  // 105: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	113, // 106: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
-	84,  // 107: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	98,  // 108: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	99,  // 109: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	17,  // 110: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	21,  // 111: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
-	14,  // 112: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	101, // 113: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
-	9,   // 114: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	101, // 115: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	35,  // 116: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	100, // 117: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	81,  // 118: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	84,  // 119: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	99,  // 120: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	81,  // 121: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	84,  // 122: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	99,  // 123: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	1,   // 124: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	30,  // 125: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	100, // 126: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	102, // 127: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	31,  // 128: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 129: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	11,  // 130: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	10,  // 131: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	83,  // 132: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	30,  // 133: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	84,  // 134: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	13,  // 135: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	12,  // 136: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	37,  // 137: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	39,  // 138: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	41,  // 139: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	43,  // 140: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	45,  // 141: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	47,  // 142: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	51,  // 143: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	55,  // 144: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	53,  // 145: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	49,  // 146: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	23,  // 147: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	26,  // 148: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	28,  // 149: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	59,  // 150: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	65,  // 151: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	71,  // 152: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	67,  // 153: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	77,  // 154: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	73,  // 155: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	79,  // 156: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	86,  // 157: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	87,  // 158: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	91,  // 159: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	92,  // 160: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	105, // 161: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	107, // 162: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	111, // 163: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	109, // 164: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	38,  // 165: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	40,  // 166: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	42,  // 167: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	44,  // 168: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	46,  // 169: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	48,  // 170: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	52,  // 171: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	56,  // 172: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	54,  // 173: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	50,  // 174: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	24,  // 175: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	27,  // 176: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	29,  // 177: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	60,  // 178: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	66,  // 179: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	72,  // 180: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	68,  // 181: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	78,  // 182: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	74,  // 183: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	80,  // 184: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	97,  // 185: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	89,  // 186: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	97,  // 187: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	95,  // 188: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	106, // 189: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	108, // 190: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	112, // 191: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	110, // 192: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	165, // [165:193] is the sub-list for method output_type
-	137, // [137:165] is the sub-list for method input_type
-	137, // [137:137] is the sub-list for extension type_name
-	137, // [137:137] is the sub-list for extension extendee
-	0,   // [0:137] is the sub-list for field type_name
+	108, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	89,  // 92: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
+	39,  // 93: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
+	67,  // 94: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
+	59,  // 95: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
+	65,  // 96: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
+	73,  // 97: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
+	79,  // 98: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
+	28,  // 99: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
+	40,  // 100: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
+	68,  // 101: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
+	60,  // 102: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
+	66,  // 103: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
+	74,  // 104: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
+	80,  // 105: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
+	29,  // 106: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
+	92,  // 107: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	100, // 108: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	116, // 109: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	8,   // 110: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	109, // 111: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	90,  // 112: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
+	85,  // 113: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	81,  // 114: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	107, // 115: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	0,   // 116: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
+	95,  // 117: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	96,  // 118: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	93,  // 119: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	98,  // 120: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	100, // 121: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	116, // 122: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	100, // 123: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
+	99,  // 124: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
+	84,  // 125: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	101, // 126: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	102, // 127: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	17,  // 128: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	21,  // 129: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	14,  // 130: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	104, // 131: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	9,   // 132: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	104, // 133: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	35,  // 134: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	103, // 135: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	81,  // 136: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	84,  // 137: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	102, // 138: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	81,  // 139: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	84,  // 140: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	102, // 141: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	1,   // 142: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	30,  // 143: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	103, // 144: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	105, // 145: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	31,  // 146: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 147: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	11,  // 148: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	10,  // 149: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	83,  // 150: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	30,  // 151: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	84,  // 152: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	13,  // 153: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	12,  // 154: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	37,  // 155: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	39,  // 156: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	41,  // 157: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	43,  // 158: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	45,  // 159: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	47,  // 160: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	51,  // 161: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	55,  // 162: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	53,  // 163: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	49,  // 164: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	23,  // 165: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	26,  // 166: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	28,  // 167: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	59,  // 168: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	65,  // 169: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	71,  // 170: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	67,  // 171: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	77,  // 172: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	73,  // 173: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	79,  // 174: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	86,  // 175: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	87,  // 176: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	93,  // 177: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	94,  // 178: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	108, // 179: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	110, // 180: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	114, // 181: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	112, // 182: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	38,  // 183: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	40,  // 184: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	42,  // 185: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	44,  // 186: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	46,  // 187: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	48,  // 188: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	52,  // 189: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	56,  // 190: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	54,  // 191: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	50,  // 192: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	24,  // 193: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	27,  // 194: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	29,  // 195: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	60,  // 196: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	66,  // 197: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	72,  // 198: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	68,  // 199: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	78,  // 200: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	74,  // 201: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	80,  // 202: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	100, // 203: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	91,  // 204: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	100, // 205: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	97,  // 206: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	109, // 207: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	111, // 208: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	115, // 209: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	113, // 210: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	183, // [183:211] is the sub-list for method output_type
+	155, // [155:183] is the sub-list for method input_type
+	155, // [155:155] is the sub-list for extension type_name
+	155, // [155:155] is the sub-list for extension extendee
+	0,   // [0:155] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -10122,27 +10666,49 @@ func file_quorate_v1_log_proto_init() {
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
 	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{
+		(*SmallCall_DescribeLog)(nil),
+		(*SmallCall_DescribeCursors)(nil),
+		(*SmallCall_Claim)(nil),
+		(*SmallCall_Acknowledge)(nil),
+		(*SmallCall_CommitCursor)(nil),
+		(*SmallCall_DeleteCursor)(nil),
+		(*SmallCall_AppendMulti)(nil),
+	}
 	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{
+		(*SmallAnswer_DescribeLog)(nil),
+		(*SmallAnswer_DescribeCursors)(nil),
+		(*SmallAnswer_Claim)(nil),
+		(*SmallAnswer_Acknowledge)(nil),
+		(*SmallAnswer_CommitCursor)(nil),
+		(*SmallAnswer_DeleteCursor)(nil),
+		(*SmallAnswer_AppendMulti)(nil),
+	}
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
+		(*ReadAnswer_Call)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[79].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{
 		(*TailAnswer_Ok)(nil),
 		(*TailAnswer_Error)(nil),
+		(*TailAnswer_Quiet)(nil),
+		(*TailAnswer_Proof)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[83].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[85].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[87].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[93].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[95].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[89].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[94].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[96].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[97].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[98].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[99].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[100].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[102].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -10151,7 +10717,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   100,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -63,6 +63,38 @@ async fn a_request_stays_small_whatever_the_reads_carry() {
     assert_eq!((driver.pack().reads.len(), driver.packed.len()), (1, 1));
 }
 
+#[tokio::test]
+async fn a_write_that_was_sent_is_repeated_only_if_its_node_says_that_it_had_no_effect() {
+    let refused = Error::from_detail(wire::ErrorDetail {
+        kind: wire::ErrorKind::Invalid.into(),
+        effect: wire::Effect::None.into(),
+        ..Default::default()
+    });
+    let table = [
+        (Error::broken(Effect::None, "reset"), [Err(Effect::Unknown), Err(Effect::None)]),
+        (Error::invalid("from a proxy"), [Err(Effect::Unknown), Ok(None)]),
+        (refused, [Ok(None), Ok(None)]),
+    ];
+    for (error, expected) in table {
+        let (queue, mut driver) = driver();
+        let write = || {
+            let request = Some(wire::small_call::Request::AppendMulti(Default::default()));
+            let call = Some(Box::new(wire::SmallCall { request }));
+            let read = wire::TaggedRead { call, ..Default::default() };
+            let (reply, answer) = oneshot::channel();
+            assert!(queue.send(QueuedRead { read, until: runtime::now(), reply }).is_ok());
+            answer
+        };
+        let sent = write();
+        driver.take_all();
+        assert_eq!(driver.pack().reads.len(), 1);
+        let unsent = write();
+        driver.close(&End::Broken(error));
+        let outcomes = [sent.await.unwrap(), unsent.await.unwrap()];
+        assert_eq!(outcomes.map(|outcome| outcome.map_err(|error| error.effect())), expected);
+    }
+}
+
 fn read(from: Option<From>, to_offset: Option<u64>) -> wire::ReadRequest {
     let from = from.map(|from| wire::ReadFrom { from: Some(from) });
     wire::ReadRequest { from, to_offset, ..Default::default() }

@@ -60,7 +60,7 @@ impl Node {
                 let _ = sender.send(Err(status(why)));
                 return;
             }
-            for wire::TaggedRead { tag, read, timeout_ms, get } in request.reads {
+            for wire::TaggedRead { tag, read, timeout_ms, get, .. } in request.reads {
                 assert!(timeout_ms > 0, "a client always has a deadline");
                 let result = match lane {
                     Lane::Serves | Lane::Missing | Lane::CannotRead(_) => match get {

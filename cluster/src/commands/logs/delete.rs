@@ -44,7 +44,7 @@ fn confirm(log: &LogInfo) -> Result<(), Failure> {
         "Delete {} with {} ({})?",
         log.name,
         contents(log),
-        units::bytes(log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes))
+        units::bytes(log.stored_bytes + log.row_bytes())
     );
     quorate_kit::confirm::ask(&question, "not deleted")
 }

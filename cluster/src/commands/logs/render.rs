@@ -192,6 +192,7 @@ partial       catching up; its cursors may lag
             ..Default::default()
         };
         let rows = wire::TableInfo {
+            replaced_bytes: 0,
             keys: 1200,
             bytes: 2048,
             limits: Some(limits),

@@ -45,6 +45,7 @@ pub(super) async fn read(
                         headers.extend(message.header);
                         batches.extend(message.batches.into_iter().map(rpc::visible));
                     }
+                    Answer::Quiet(_) | Answer::Proof(_) => panic!("the tail accepts no proofs"),
                     Answer::Error(detail) => return Err(ApiError(Box::new(detail)).into_status()),
                 }
             }

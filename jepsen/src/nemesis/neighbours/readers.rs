@@ -121,7 +121,7 @@ async fn tail(tenant: &Tenant, node: Node) -> Result<Streaming<TailManyResponse>
         for answer in answers.message().await?.context("the stream has ended")?.answers {
             match answer.result.context("an answer has no result")? {
                 OnStream::Ok(message) if message.batches.is_empty() => {}
-                OnStream::Ok(_) => return Ok(answers),
+                OnStream::Ok(_) | OnStream::Quiet(_) | OnStream::Proof(_) => return Ok(answers),
                 OnStream::Error(why) => bail!("{}", why.message),
             }
         }

@@ -205,8 +205,8 @@ impl Access {
     }
 
     /// Resolves when any call finds that the rules have changed.
-    pub(super) async fn rules_changed(&self) {
-        self.table_replaced.notified().await;
+    pub(super) fn rules_changed(&self) -> impl Future<Output = ()> + '_ {
+        self.table_replaced.notified()
     }
 
     /// Identifies a call to another node as coming from a node of this cluster.

@@ -247,6 +247,7 @@ pub(in crate::api) fn header(
         zone: context.zone.clone(),
         replicas: Vec::new(),
         rows_from: log.and_then(|log| log.table.as_ref()).map(|table| table.first_offset().0),
+        sent_compressed: log.is_some_and(|log| log.table.is_some() && log.sent_compressed),
         drained: context.drained.until_ms().is_some(),
     }
 }

@@ -1,4 +1,4 @@
-//! `ReadMany`: the reads of many callers on one stream.
+//! `ReadMany`: the reads of many callers on one stream, and their [small calls](small_calls).
 //!
 //! A gRPC call costs several times as much as a small read. Here a request may contain many reads,
 //! and answers that are ready at the same time share a message, especially those that waited for the
@@ -32,6 +32,7 @@ use crate::{
         errors::ApiError,
         forward, relay,
         request_stream::RequestStream,
+        small_calls,
     },
     connections::Backlog,
 };
@@ -58,6 +59,7 @@ pub(in crate::api) fn many(
     let mut reads = Reads { requests, waiting: VecDeque::new(), over: false };
     let mut last_call = LastCall::for_reads(&context);
     let mut in_flight = FuturesUnordered::new();
+    let mut has_writes = false;
     // An answer that did not fit into the last message.
     let mut left: Option<ReadAnswer> = None;
     Box::pin(futures::stream::poll_fn(move |waker| {
@@ -71,6 +73,10 @@ pub(in crate::api) fn many(
             while in_flight.len() < MAX_IN_FLIGHT
                 && let Some(read) = reads.next(waker)
             {
+                if !has_writes && read.call.as_ref().is_some_and(|call| call.is_write()) {
+                    has_writes = true;
+                    last_call = LastCall::for_appends(&context);
+                }
                 in_flight.push(answer(context.clone(), credentials.clone(), read));
                 progress = true;
             }
@@ -105,7 +111,8 @@ pub(in crate::api) fn many(
             return Poll::Ready(reads.requests.refusal().map(|why| Err(why.into_status())));
         }
         // Reads have no effect, so callers without an answer can ask another node.
-        last_call.poll_over(waker).map(|()| Some(Err(ApiError::shutting_down().into_status())))
+        let why = if has_writes { ApiError::stopped_waiting } else { ApiError::shutting_down };
+        last_call.poll_over(waker).map(|()| Some(Err(why().into_status())))
     }))
 }
 
@@ -146,15 +153,18 @@ impl Reads {
 }
 
 async fn answer(context: Arc<Context>, credentials: Credentials, read: TaggedRead) -> ReadAnswer {
-    let TaggedRead { tag, read, timeout_ms, get } = read;
+    let TaggedRead { tag, read, timeout_ms, get, call } = read;
     let deadline = match timeout_ms {
         0 => Deadline::default_for_streams(),
         ms => Deadline::within(Duration::from_millis(ms)),
     };
-    let result = match (read, get) {
-        (Some(read), None) => read_one(&context, &credentials, read, deadline).await,
-        (None, Some(get)) => get_one(&context, &credentials, get, deadline).await,
-        _ => Err(ApiError::invalid("a tagged read needs either `read` or `get`")),
+    let result = match (read, get, call) {
+        (Some(read), None, None) => read_one(&context, &credentials, read, deadline).await,
+        (None, Some(get), None) => get_one(&context, &credentials, get, deadline).await,
+        (None, None, Some(call)) => {
+            Box::pin(small_calls::answer(&context, &credentials, *call, deadline)).await
+        }
+        _ => Err(ApiError::invalid("a tagged read needs either `read` or `get` or `call`")),
     };
     let result = result.unwrap_or_else(|error| Answer::Error(*error.0));
     ReadAnswer { tag, result: Some(result) }

@@ -6,6 +6,7 @@
 //! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message; `packings`: in which form.
 //! - `serve`, `many`, `tail`, `tail_many`: the RPCs; `outlet`: where a tail's messages go.
+//! - `quiet`: one proof for the tails of a group whose logs don't change.
 //! - `pieces`: divides the large requests of `many`.
 //! - `table`: the RPCs that read a table's rows; `filter`: a tail of some keys.
 //! - `archive`: records before the local start offset.
@@ -20,6 +21,7 @@ mod many;
 mod outlet;
 mod packings;
 mod pieces;
+mod quiet;
 mod serve;
 mod source;
 mod table;

@@ -21,7 +21,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::cursor::MESSAGE_BYTES;
+use super::{cursor::MESSAGE_BYTES, quiet::Quiet};
 use crate::{
     api::errors::ApiError,
     runtime::{self, Instant},
@@ -96,7 +96,10 @@ impl Outlet {
     pub(super) async fn send(&self, space: Space, message: Result<ReadResponse, ApiError>) -> bool {
         match self {
             Self::Own(sender) => sender.send(message.map_err(ApiError::into_status)).await.is_ok(),
-            Self::Shared(shared) => shared.send(space, message),
+            Self::Shared(shared) => {
+                let result = message.map_or_else(|error| Answer::Error(*error.0), Answer::Ok);
+                shared.send(space, result, None)
+            }
         }
     }
 
@@ -118,6 +121,8 @@ pub(super) struct Queue {
 /// An answer, which occupies its space until it is taken out.
 pub(super) struct Queued {
     pub answer: TailAnswer,
+    /// Set if the tail is quiet after this answer.
+    pub quiet: Option<Quiet>,
     _space: Option<OwnedSemaphorePermit>,
 }
 
@@ -162,14 +167,20 @@ impl SharedOutlet {
         self.closed.cancel();
     }
 
-    fn send(&self, Space(reserved): Space, message: Result<ReadResponse, ApiError>) -> bool {
-        let result = message.map_or_else(|error| Answer::Error(*error.0), Answer::Ok);
+    /// Returns `false` if the caller is gone.
+    pub(super) fn send(
+        &self,
+        Space(reserved): Space,
+        result: Answer,
+        quiet: Option<Quiet>,
+    ) -> bool {
         let mut answer = TailAnswer { tag: self.tag, result: Some(result), cost_bytes: 0 };
         let cost_bytes = answer.encoded_len() + OVERHEAD_BYTES;
         answer.cost_bytes = u32::try_from(cost_bytes).expect("a message is a few MiB");
         self.credit_bytes.fetch_sub(answer.cost_bytes.into(), Ordering::AcqRel);
         let _space = reserved.and_then(|mut all| all.split(cost_bytes.min(MESSAGE_BYTES)));
-        !self.closed.is_cancelled() && self.queue.answers.send(Queued { answer, _space }).is_ok()
+        !self.closed.is_cancelled()
+            && self.queue.answers.send(Queued { answer, quiet, _space }).is_ok()
     }
 }
 

@@ -132,6 +132,7 @@ struct Progress {
     bytes_left: u64,
     keys_only: bool,
     reverse: bool,
+    compacted_only: bool,
 }
 
 impl Progress {
@@ -165,6 +166,7 @@ impl Progress {
             bytes_left,
             keys_only: request.keys_only,
             reverse: request.reverse,
+            compacted_only: request.compacted_only,
         })
     }
 
@@ -174,28 +176,26 @@ impl Progress {
 
     /// The rows of the next message. There may be none before the end. Reads from the disk.
     fn step(&mut self, state: &ReadView, log: &LogDescription) -> Result<Vec<wire::Row>, ApiError> {
-        // Deletions count as rows in a page, so a small limit must not make all pages tiny.
+        // The deletions of lower format levels count in a page, so a small limit must not make all pages tiny.
         let bytes = self.bytes_left.clamp(16 * 1024, MESSAGE_BYTES as u64) as usize;
-        let most = (usize::try_from(self.rows_left.max(64)).unwrap_or(usize::MAX), bytes);
+        let most = (usize::try_from(self.rows_left).unwrap_or(usize::MAX), bytes);
         let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {
             Next::Key { from, to } if self.reverse => {
-                let mut page = state.rows_in_reverse(log, (&from, to.as_deref()), most)?;
-                page.rows.retain(|row| !row.deleted);
+                let page = state.rows_in_reverse(log, (&from, to.as_deref()), most)?;
                 (page.rows, page.next.map(|to| Next::Key { from, to: Some(to) }))
             }
             Next::Key { from, to } => {
-                let mut page = state.rows(log, (&from, to.as_deref()), most)?;
-                page.rows.retain(|row| !row.deleted);
+                let page = state.rows(log, (&from, to.as_deref()), most)?;
                 (page.rows, page.next.map(|from| Next::Key { from, to }))
             }
             Next::Offset(from) => {
-                let rows = state.rows_by_offset(log, (from, log.next_offset), most)?;
+                let to = if self.compacted_only { log.start_offset } else { log.next_offset };
+                let rows = state.rows_by_offset(log, (from, to), most)?;
                 let next = rows.last().map(|last| Next::Offset(Offset(last.offset.0 + 1)));
                 (rows, next)
             }
             Next::End => (Vec::new(), None),
         };
-        rows.truncate(usize::try_from(self.rows_left).unwrap_or(usize::MAX));
         rows.retain(|row| {
             let is_wanted = self.bytes_left > 0;
             self.bytes_left = self.bytes_left.saturating_sub(row.record.len() as u64);

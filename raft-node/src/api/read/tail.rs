@@ -4,12 +4,13 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use quorate_proto::v1::{
     self as wire, Consistency, ReadHeader, ReadResponse, TailRequest, read_from::From,
+    tail_answer::Result as Answer,
 };
 use quorate_state_machine::{
     outcome::LogDescription,
-    types::{GroupId, Incarnation, LogName, LogPoint, Offset},
+    types::{GroupId, Incarnation, LogName, LogPoint, Offset, ReadLevel},
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::{
     AHEAD, Answers, LogQuery, Packings, any,
@@ -19,6 +20,7 @@ use super::{
     filter::Filter,
     header,
     outlet::{Outlet, Space},
+    quiet::{self, Quiet},
     source::{COMPLETE, Source},
     stream_of,
     table::check_is_table,
@@ -32,7 +34,7 @@ use crate::{
         forward,
         position::Position,
     },
-    raft::tail_cache::{Following, TailCache},
+    raft::tail_cache::{Following, Since, TailCache},
     read::consistency::ConsistentView,
     replicas::Replica,
     runtime,
@@ -124,7 +126,7 @@ pub(super) async fn start(
         replica,
         context,
         credentials,
-        request,
+        request: Arc::new(request),
         group,
         name,
         consistency,
@@ -151,7 +153,7 @@ struct Tail {
     context: Arc<Context>,
     /// The caller's, and what it asked for: rules may change while the tail lasts.
     credentials: Credentials,
-    request: TailRequest,
+    request: Arc<TailRequest>,
     group: GroupId,
     name: LogName,
     consistency: Option<Consistency>,
@@ -198,12 +200,22 @@ impl Tail {
         let mut last_header = runtime::now();
         let mut reported_start = log.start_offset;
         let mut changes = following.head().changes;
+        let mut reported_end = None;
         loop {
+            let is_quiet = header_due
+                && reported_end == Some(log.next_offset)
+                && cursor.next == log.next_offset
+                && self.may_be_quiet(&view, &log);
             if header_due {
+                reported_end = Some(log.next_offset);
                 last_header = self.outlet.interval_start(self.interval);
                 reported_start = log.start_offset;
             }
-            let mut then = if cursor.next < log.start_offset && !self.request.offsets_only {
+            let mut then = if is_quiet {
+                Box::pin(self.stay_quiet(view, &log, following.since_head())).await?;
+                last_header = self.outlet.interval_start(self.interval);
+                None
+            } else if cursor.next < log.start_offset && !self.request.offsets_only {
                 let part = (&mut archived, &mut cursor);
                 Some(Box::pin(self.catch_up(view, &log, part, header_due, last_header)).await?)
             } else {
@@ -248,6 +260,50 @@ impl Tail {
         }
     }
 
+    /// Whether a proof for the group says as much as this tail's headers.
+    fn may_be_quiet(&self, view: &ConsistentView, log: &LogDescription) -> bool {
+        let grant = view.provenance.grant;
+        self.request.accepts_proofs
+            && self.outlet.is_shared()
+            && self.interval == quiet::PROOF_INTERVAL
+            && grant.level == ReadLevel::Linearizable
+            && !grant.position_unmet
+            && log.mirroring.copy.is_none()
+            && quiet::is_possible(&self.context)
+    }
+
+    /// Sends a header, and waits without a timer for as long as the stream's proofs renew it.
+    async fn stay_quiet(
+        &self,
+        view: ConsistentView,
+        log: &LogDescription,
+        since: Since,
+    ) -> Result<(), ApiError> {
+        let Outlet::Shared(outlet) = &self.outlet else {
+            unreachable!("only a shared tail is quiet")
+        };
+        let mut rules_changed = pin!(self.context.access.rules_changed());
+        let space = self.reserve().await?;
+        let header = Some(header(&self.context, self.group, &view.provenance, Some(log)));
+        drop(view);
+        let is_filtered = self.filter.is_some() || self.request.offsets_only;
+        let filtered_to = is_filtered.then_some(log.next_offset.0);
+        let message = ReadResponse { header, filtered_to, ..Default::default() };
+        let (_waker, woken) = oneshot::channel();
+        let replica = self.replica.clone();
+        let quiet = Quiet { replica, request: self.request.clone(), since: since.clone(), _waker };
+        // If the caller is gone, this drops `quiet`.
+        outlet.send(space, Answer::Quiet(message), Some(quiet));
+        tokio::select! {
+            biased;
+            () = since.changed() => {}
+            _dropped = woken => {}
+            () = &mut rules_changed => {}
+            () = self.context.stop.cancelled() => {}
+        }
+        self.check_running()
+    }
+
     /// Waits until the caller accepts more. That may take any time, so no view may be held. `false`: the caller is gone.
     async fn await_credit(&self) -> Result<bool, ApiError> {
         while !self.outlet.has_credit() {
@@ -288,7 +344,7 @@ impl Tail {
     }
 
     fn check_running(&self) -> Result<(), ApiError> {
-        check_running(&self.context, &self.replica, &self.credentials, &self.request)
+        check_running(&self.context, &self.replica, &self.credentials, &*self.request)
     }
 
     /// The next records are before the local ones. Sends those that have come from the archive, and waits for more, but

@@ -24,6 +24,7 @@ use tonic::{Status, Streaming};
 use super::{
     cursor::MESSAGE_BYTES,
     outlet::{Outlet, Queue, Queued, SharedOutlet},
+    quiet::QuietTails,
     tail::start,
 };
 use crate::{
@@ -51,6 +52,7 @@ pub(in crate::api) fn tail_many(
     let tails = Tails {
         requests: RequestStream::new(requests, connection.backlog, context.stop.clone()),
         has_requests: true,
+        quiet: QuietTails::new(context.clone(), credentials.clone()),
         context,
         credentials,
         slots: connection.tail_slots,
@@ -77,6 +79,7 @@ struct Tails {
     has_requests: bool,
     slots: TailSlots,
     by_tag: BTreeMap<u64, Arc<SharedOutlet>>,
+    quiet: QuietTails,
     /// Tags only grow, so a late answer of a closed tail can't be taken for that of another.
     last_tag: Option<u64>,
     queue: Queue,
@@ -94,6 +97,10 @@ impl Tails {
                 biased;
                 request = poll_fn(|waker| self.requests.poll_next(waker)), if self.has_requests => {
                     self.on_request(request)?
+                }
+                Some(proof) = self.quiet.next_proof() => {
+                    let result = Some(Answer::Proof(self.quiet.announce(proof)));
+                    vec![TailAnswer { result, ..TailAnswer::default() }]
                 }
                 () = await_answers(&mut self.first, &mut self.queued) => self.take_answers(),
             };
@@ -119,6 +126,10 @@ impl Tails {
             }
             if matches!(queued.answer.result, Some(Answer::Error(_))) {
                 self.by_tag.remove(&queued.answer.tag);
+            }
+            match queued.quiet {
+                Some(quiet) => self.quiet.add(queued.answer.tag, quiet),
+                None => self.quiet.remove(queued.answer.tag),
             }
             answers.push(queued.answer);
         }
@@ -162,6 +173,7 @@ impl Tails {
         for outlet in close.iter().filter_map(|tag| self.by_tag.remove(tag)) {
             outlet.close();
         }
+        close.into_iter().for_each(|tag| self.quiet.remove(tag));
         Ok(refusals)
     }
 

@@ -72,7 +72,7 @@ impl fmt::Display for Address {
 }
 
 /// A gateway, as Kafka's clients see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Broker {
     pub id: i32,
     pub host: String,
@@ -128,11 +128,18 @@ impl Brokers {
 
     /// The gateway to which this one sends a consumer in `rack` for the log named `key`, if any.
     pub fn redirection(&self, key: &str, rack: &str) -> Option<i32> {
-        // Most fetches end here, without a lock.
-        if rack.is_empty() || self.lease.published.zone.as_deref() == Some(rack) {
-            return None;
-        }
-        self.zones().redirection(self.own_id(), key, rack)
+        self.zones_for(rack)?.redirection(self.own_id(), key, rack)
+    }
+
+    /// A number that changes whenever a [redirection](Self::redirection) for `rack` may.
+    pub fn redirections(&self, rack: &str) -> Option<u64> {
+        self.zones_for(rack).map(|zones| zones.fingerprint())
+    }
+
+    /// `None` if a consumer in `rack` is never redirected. Most fetches end here, without a lock.
+    fn zones_for(&self, rack: &str) -> Option<Zones> {
+        let stays = rack.is_empty() || self.lease.published.zone.as_deref() == Some(rack);
+        (!stays).then(|| self.zones())
     }
 
     /// Names the gateways that need other settings of a client than this one.

@@ -1,11 +1,16 @@
 //! Which gateway serves a partition to the consumers of each zone (KIP-392). Kafka calls a zone a
 //! rack, and these gateways the partition's replicas.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
 
 use super::{Broker, Options, owner};
 
 /// The live gateways at one moment.
+#[derive(Hash)]
 pub(crate) struct Zones {
     /// Sorted by id, and never empty.
     pub live: Arc<Vec<Broker>>,
@@ -31,6 +36,12 @@ impl Zones {
             }
         }
         Self { live, by_zone, are_listed_by_all }
+    }
+
+    pub(super) fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish()
     }
 
     pub fn zone_of(&self, broker: &Broker) -> Option<&str> {

@@ -6,6 +6,7 @@ use quorate_client::table::Row;
 
 use super::{
     batch::{self, AROUND_BATCH},
+    compression::{self, compress},
     log::{Bounds, Log, refusal, signed},
 };
 use crate::{
@@ -137,6 +138,7 @@ async fn read_records(log: &Log, wanted: Wanted, shape: &mut Shape) -> Result<Ch
         }
     }
     *shape = Shape { batch_bytes, compression: plain_bytes as f64 / out.len().max(1) as f64 };
+    let mut out = compress(out, compression::codec(log, reader.header())).await?;
     // The budget counts only the length.
     if out.capacity() > 2 * out.len() {
         out.shrink_to_fit();
@@ -150,17 +152,19 @@ pub(super) struct Page {
     /// Where the next page begins. The log's start, if there are no more rows below it.
     pub next: u64,
     pub bounds: Bounds,
+    codec: u16,
 }
 
 impl Page {
     pub async fn read(log: &Log, from: u64, bytes: usize) -> Result<Self, Refusal> {
-        let scan = log.scan().from_offset(from).max_bytes(bytes.max(1) as u64);
+        let scan = log.scan().from_offset(from).compacted_only().max_bytes(bytes.max(1) as u64);
         let scanner = scan.open().await.map_err(refusal)?;
         let bounds = Bounds::from(scanner.header());
+        let codec = compression::codec(log, scanner.header());
         let mut rows = scanner.collect().await.map_err(refusal)?;
         let next = rows.last().map_or(u64::MAX, |last| last.offset + 1).min(bounds.start).max(from);
         rows.retain(|row| row.offset < next);
-        Ok(Self { rows, next, bounds })
+        Ok(Self { rows, next, bounds, codec })
     }
 }
 
@@ -169,12 +173,12 @@ async fn read_rows(log: &Log, Wanted { from, limit }: Wanted) -> Result<Chunk, R
     let (mut out, mut next) = (Vec::new(), from);
     let mut has_records = false;
     let mut writer = BatchWriter::new(&mut out, signed(from));
-    let bounds = 'pages: loop {
+    let Page { bounds, codec, .. } = 'pages: loop {
         // Rows are cheap to leave to the next request, but a page costs a call.
         let page = Page::read(log, next, (limit - limit / 8).saturating_sub(writer.len())).await?;
         for row in &page.rows {
             if has_records && writer.len() + most_bytes(row) > limit {
-                break 'pages page.bounds;
+                break 'pages page;
             }
             write_row(&mut writer, row);
             writer.leader_epoch = log.partition.epochs.at(row.offset);
@@ -182,11 +186,12 @@ async fn read_rows(log: &Log, Wanted { from, limit }: Wanted) -> Result<Chunk, R
         }
         next = page.next;
         if next >= page.bounds.start || writer.len() >= limit / 2 {
-            break page.bounds;
+            break page;
         }
     };
     writer.leader_epoch = log.partition.epochs.at(next.saturating_sub(1));
     writer.finish_at(signed(next) - 1);
+    let out = compress(out, codec).await?;
     Ok(Chunk { batches: vec![out.into()], has_records, next, bounds })
 }
 

@@ -9,14 +9,15 @@ use kafka_protocol::ResponseError;
 use quorate_client::{OnTrimmed, TailEvent, Tailer};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     batch,
+    compression::{self, compress},
     log::{Bounds, Log, STEP_TIMEOUT, until},
     memory::MIB,
-    watch::{TRUSTED_FOR, Watch},
+    watch::{LINGER, TRUSTED_FOR, Watch},
 };
 use crate::refusal::Refusal;
 
@@ -73,7 +74,11 @@ async fn tail(log: &Log, watch: &Watch, stream: SemaphorePermit<'_>) -> Result<(
     let mut stream = Some(stream);
     let mut with_records = true;
     while watch.is_wanted() {
-        let tail = log.tail().shared().timeout(STEP_TIMEOUT).resume_timeout(Some(STEP_TIMEOUT));
+        let tail = log
+            .tail()
+            .shared_with_proofs()
+            .timeout(STEP_TIMEOUT)
+            .resume_timeout(Some(STEP_TIMEOUT));
         let tail = match with_records {
             true => tail.from_offset(watch.bounds().end).on_trimmed(OnTrimmed::Skip),
             false => tail.offsets_only(),
@@ -97,7 +102,8 @@ async fn receive_records(tailer: &mut Tailer, log: &Log, watch: &Watch) -> Resul
     // A header precedes the records up to its end. A request that learned of that end early would read them itself.
     let mut announced: Option<(Bounds, Instant)> = None;
     loop {
-        match tailer.next().await? {
+        let Some(event) = next_event(tailer, watch).await? else { return Ok(()) };
+        match event {
             TailEvent::Batch(stored) => {
                 if received_bytes >= TRIAL_BYTES {
                     if watch.take_demand().bytes_from_memory < TRIAL_BYTES / 2 {
@@ -107,6 +113,7 @@ async fn receive_records(tailer: &mut Tailer, log: &Log, watch: &Watch) -> Resul
                 }
                 let mut out = Vec::with_capacity(batch::expected_bytes(&stored, log));
                 batch::write(&mut out, &stored, log)?;
+                let out = compress(out, compression::codec(log, tailer.header())).await?;
                 received_bytes += out.len();
                 watch.keep(stored.offsets(), out.into_boxed_slice().into());
             }
@@ -125,6 +132,7 @@ async fn receive_records(tailer: &mut Tailer, log: &Log, watch: &Watch) -> Resul
         let reached = tailer.next_offset().unwrap_or(0);
         if let Some((bounds, until)) = announced.take_if(|(bounds, _)| bounds.end <= reached) {
             watch.confirm(bounds, until);
+            watch.renew_with(tailer.renewal());
         }
     }
 }
@@ -133,10 +141,12 @@ async fn receive_records(tailer: &mut Tailer, log: &Log, watch: &Watch) -> Resul
 async fn receive_offsets(tailer: &mut Tailer, watch: &Watch) -> Result<(), Refusal> {
     let mut period_began = Instant::now();
     loop {
-        match tailer.next().await? {
+        let Some(event) = next_event(tailer, watch).await? else { return Ok(()) };
+        match event {
             TailEvent::Advanced(end) => watch.observe(Bounds { end, ..Bounds::default() }),
             TailEvent::Header(header) => {
                 watch.confirm((&header).into(), trusted_until(tailer));
+                watch.renew_with(tailer.renewal());
                 watch.evict();
                 if period_began.elapsed() >= RETRY_RECORDS_AFTER {
                     if watch.take_demand().has_reached_end || !watch.is_wanted() {
@@ -148,6 +158,20 @@ async fn receive_offsets(tailer: &mut Tailer, watch: &Watch) -> Result<(), Refus
             _ => {}
         }
     }
+}
+
+/// `None`: the tail is quiet, and its watch is not wanted.
+async fn next_event(tailer: &mut Tailer, watch: &Watch) -> Result<Option<TailEvent>, Refusal> {
+    while tailer.renewal().is_some() {
+        if let Ok(event) = timeout(LINGER, tailer.next()).await {
+            return Ok(Some(event?));
+        }
+        watch.evict();
+        if !watch.is_wanted() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(tailer.next().await?))
 }
 
 /// Until when the tail's last header can be relied on.

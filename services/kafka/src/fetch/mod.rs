@@ -19,7 +19,7 @@
 //! | `watch`, `follow` | what is known of a log without asking, and the tail that keeps it current |
 //! | `recent` | the newest batches of all watched logs |
 //! | `chunk` | reading records and rows |
-//! | `batch` | a stored batch in Kafka's format |
+//! | `batch`, `compression` | a stored batch in Kafka's format; the codec for a compacted topic |
 //! | `ahead` | reading for a consumer's next request |
 //! | `memory` | the budget for reads and answers |
 
@@ -27,6 +27,7 @@ mod ahead;
 mod archived;
 mod batch;
 mod chunk;
+mod compression;
 mod follow;
 mod gather;
 mod log;

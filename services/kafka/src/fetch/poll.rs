@@ -80,7 +80,9 @@ async fn fill(call: &Call, session: &mut Session, request: &FetchRequest) {
     let mut counted = 0;
     loop {
         let topic_changes = call.gateway.topics.changes();
-        session.activate(Basis { request_version: call.version, topic_changes }, never_waits);
+        let redirections = call.gateway.brokers.redirections(&request.rack_id);
+        let basis = Basis { request_version: call.version, topic_changes, redirections };
+        session.activate(basis, never_waits);
         let slots = &mut session.active[..];
         check(call, slots, &request.rack_id, freshness).await;
         if slots.iter().any(Slot::is_down) {

@@ -11,10 +11,11 @@ use tokio::time::Instant;
 use super::{
     news::{IDS_SINCE, News, PartitionName, TopicKey},
     slot::Slot,
+    watch::TRUSTED_FOR,
 };
 
-/// All partitions are looked up this often, which finds changed settings and keeps their watches alive.
-const REVIEW_EVERY: Duration = Duration::from_secs(1);
+/// An active partition is looked up this often, which finds changed settings.
+const LOOK_UP_EVERY: Duration = Duration::from_secs(1);
 
 /// The memory of a session without partitions.
 const SESSION_BYTES: usize = 2048;
@@ -27,6 +28,7 @@ const SLOT_BYTES: usize = 2 * size_of::<Slot>() + 128;
 pub(super) struct Basis {
     pub request_version: i16,
     pub topic_changes: u64,
+    pub redirections: Option<u64>,
 }
 
 pub(super) struct Session {
@@ -36,6 +38,7 @@ pub(super) struct Session {
     news: Arc<News>,
     next_turn: u64,
     basis: Basis,
+    /// The watches of all resting partitions are trusted until then.
     review_at: Instant,
     bytes: usize,
 }
@@ -106,17 +109,35 @@ impl Session {
     pub fn activate(&mut self, basis: Basis, needs_all: bool) {
         let now = Instant::now();
         let news = self.news.take();
-        if needs_all || basis != self.basis || now >= self.review_at {
-            self.basis = basis;
-            self.review_at = now + REVIEW_EVERY;
+        let needs_all = needs_all || basis != self.basis;
+        self.basis = basis;
+        if needs_all {
             self.active.extend(self.resting.drain().map(|(_, slot)| slot));
-            for slot in self.active.iter_mut().filter(|slot| !slot.is_turned_away()) {
+        }
+        self.active.extend(news.iter().filter_map(|name| self.resting.remove(name)));
+        if now >= self.review_at {
+            self.review(now);
+        }
+        for slot in self.active.iter_mut().filter(|slot| !slot.is_turned_away()) {
+            if needs_all || slot.looked_up.is_none_or(|at| now >= at + LOOK_UP_EVERY) {
                 slot.source = None;
+                slot.looked_up = Some(now);
             }
-        } else {
-            self.active.extend(news.iter().filter_map(|name| self.resting.remove(name)));
         }
         self.active.sort_by_cached_key(|slot| slot.turn);
+    }
+
+    /// Activates the partitions whose watches are not trusted any more, and keeps the other watches alive.
+    fn review(&mut self, now: Instant) {
+        self.review_at = now + TRUSTED_FOR;
+        let expired = self.resting.extract_if(|_, slot| {
+            let until = slot.watched().map_or(now, |(_, watch)| watch.trusted_until(now));
+            if until > now {
+                self.review_at = self.review_at.min(until);
+            }
+            until <= now
+        });
+        self.active.extend(expired.map(|(_, slot)| slot));
     }
 
     /// Waits until a partition has news.
@@ -137,11 +158,12 @@ impl Session {
 
     /// Ends a request. Only the client advances an offset, so records are sent again until it does.
     pub fn rest(&mut self) {
+        let now = Instant::now();
         for mut slot in mem::take(&mut self.active) {
             assert!(slot.chunk.is_none(), "a session holds no records between requests");
             match slot.watched() {
                 // Leaving a partition out of an answer claims that its watermark is still valid.
-                Some((_, watch)) => self.review_at = self.review_at.min(watch.trusted_until()),
+                Some((_, watch)) => self.review_at = self.review_at.min(watch.trusted_until(now)),
                 None => slot.source = None,
             }
             slot.next = slot.offset;

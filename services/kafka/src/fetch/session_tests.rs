@@ -215,3 +215,18 @@ async fn idle_partitions_are_checked_when_a_topic_changes_or_their_proof_expires
     advance(trusted_for).await;
     assert_eq!(topic_logs.active(&mut session, changed), [0, 1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_partition_with_proofs_is_never_looked_up_and_keeps_its_watch() {
+    let topic_logs = Watched::new(1, TRUSTED_FOR);
+    let watch = &topic_logs.watches[0];
+    let mut session = Session::new();
+    session.update(&naming([(0, 0)]));
+    assert_eq!(topic_logs.active(&mut session, Basis::default()), [0]);
+    for _ in 0..60 {
+        advance(Duration::from_secs(1)).await;
+        watch.confirm(Bounds::default(), Instant::now() + TRUSTED_FOR);
+        assert!(topic_logs.active(&mut session, Basis::default()).is_empty());
+        assert!(watch.is_wanted());
+    }
+}

@@ -57,6 +57,8 @@ pub(super) struct Slot {
     pub next: u64,
     /// `None` if the log has to be looked up.
     pub source: Option<Source>,
+    /// When a request last began to look it up.
+    pub looked_up: Option<Instant>,
     pub chunk: Option<(Chunk, Share)>,
     /// What the last answer with this partition has reported.
     pub reported: Option<Watermarks>,
@@ -74,6 +76,7 @@ impl Slot {
             limit: 1,
             next: 0,
             source: None,
+            looked_up: None,
             chunk: None,
             reported: None,
             subscription: None,

@@ -14,6 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_client::Renewal;
 use tokio::time::Instant;
 
 use super::{
@@ -25,7 +26,7 @@ use super::{
     recent::Recent,
 };
 
-/// A tail's headers come every second. When they stay away, for example because there is no quorum or this process was
+/// A tail's headers or proofs come every second. When they stay away, for example because there is no quorum or this process was
 /// paused, requests ask the cluster themselves.
 pub(super) const TRUSTED_FOR: Duration = Duration::from_secs(3);
 
@@ -129,6 +130,8 @@ struct State {
     /// The offset after the last batch that the tail has delivered.
     delivered_to: u64,
     trusted_until: Instant,
+    /// Extends that time while the log doesn't change.
+    renewal: Option<Renewal>,
     has_ended: bool,
     used: Instant,
     demand: Demand,
@@ -138,6 +141,13 @@ struct State {
 }
 
 impl State {
+    fn trusted_until(&self) -> Instant {
+        let now = Instant::now();
+        let left =
+            self.renewal.as_ref().and_then(|renewal| TRUSTED_FOR.checked_sub(renewal.age()?));
+        left.map_or(self.trusted_until, |left| self.trusted_until.max(now + left))
+    }
+
     fn notify(&mut self) {
         for (_, (news, partition)) in self.subscribers.drain() {
             news.add(partition);
@@ -171,6 +181,7 @@ impl Watch {
             bounds,
             delivered_to: 0,
             trusted_until: now,
+            renewal: None,
             has_ended: false,
             used: now,
             demand: Demand::default(),
@@ -185,14 +196,17 @@ impl Watch {
         self.state.lock().bounds
     }
 
-    pub fn trusted_until(&self) -> Instant {
-        self.state.lock().trusted_until
+    /// Also counts as a use at the time `now`.
+    pub fn trusted_until(&self, now: Instant) -> Instant {
+        let mut state = self.state.lock();
+        state.used = now;
+        state.trusted_until()
     }
 
     /// Whether a request that `began` then may rely on the watch from `offset` on, without asking the cluster.
     pub fn vouches_for(&self, offset: u64, began: Instant) -> bool {
         let state = self.state.lock();
-        let is_trusted = !state.has_ended && Instant::now() < state.trusted_until;
+        let is_trusted = !state.has_ended && Instant::now() < state.trusted_until();
         let is_in_range = offset <= state.bounds.end;
         drop(state);
         let is_in_flight = |arrived: Instant| began < arrived + IN_FLIGHT_FOR;
@@ -220,10 +234,18 @@ impl Watch {
         state.trusted_until = state.trusted_until.max(trusted_until);
     }
 
+    /// The watch must have the bounds of the header that is renewed.
+    pub fn renew_with(&self, renewal: Option<&Renewal>) {
+        let mut state = self.state.lock();
+        state.trusted_until = state.trusted_until();
+        state.renewal = renewal.cloned();
+    }
+
     /// Makes requests ask the cluster until the next proof.
     pub fn distrust(&self) {
         let mut state = self.state.lock();
         state.trusted_until = Instant::now();
+        state.renewal = None;
         state.notify();
     }
 

@@ -59,6 +59,8 @@ const IDS_SINCE: i16 = 13;
 pub(crate) struct Pipeline {
     lanes: Lanes,
     intake: Intake,
+    /// Requests that had arrived when this row was read share it.
+    open: Option<Open>,
 }
 
 /// Turns batches into jobs.
@@ -111,6 +113,11 @@ struct Prepared {
 }
 
 impl Pipeline {
+    /// Has to precede a request that may have arrived after the previous one was submitted.
+    pub fn forget_transaction(&mut self) {
+        self.open = None;
+    }
+
     /// Queues the request's batches after those of earlier requests, and returns the answer to come.
     pub async fn submit(
         &mut self,
@@ -121,6 +128,9 @@ impl Pipeline {
         let deadline = Instant::now() + timeout.clamp(MIN_TIMEOUT, MAX_TIMEOUT);
         // Boxed, so that the future of every other request stays small.
         let open = match transactional_id(request.transactional_id.as_ref()) {
+            Some(id) if self.open.as_ref().is_some_and(|open| open.id() == id) => {
+                self.open.take().map(Ok)
+            }
             Some(id) => Some(Box::pin(Open::read(&call, id)).await),
             None => None,
         };
@@ -157,6 +167,7 @@ impl Pipeline {
             topics.push(PendingTopic { name, id: topic.topic_id, partitions });
         }
         self.lanes.submit(&call, jobs);
+        self.open = open.and_then(Result::ok);
         answer(call, topics, deadline).boxed()
     }
 }

@@ -135,6 +135,6 @@ impl Owners {
 /// The size that `retention.bytes` limits, and that of a compacted topic's rows.
 fn size(log: &LogInfo) -> i64 {
     let records = log.sent_bytes.unwrap_or(log.stored_bytes);
-    let rows = log.table.as_ref().map_or(0, |table| table.bytes);
+    let rows = log.row_bytes();
     i64::try_from(records.saturating_add(rows)).unwrap_or(i64::MAX)
 }

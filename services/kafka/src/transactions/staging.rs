@@ -51,6 +51,10 @@ impl Open {
         Ok(Self { entry, row })
     }
 
+    pub fn id(&self) -> &str {
+        &self.entry.id
+    }
+
     /// Checks a transactional batch. `open` is `None` if its request has no transactional id.
     pub fn route(
         open: Option<&Result<Self, Refusal>>,

@@ -94,7 +94,7 @@ impl<'a> Summary<'a> {
 
 /// The bytes of a partition's records and rows.
 pub fn size(log: &LogInfo) -> u64 {
-    log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes)
+    log.stored_bytes + log.row_bytes()
 }
 
 /// The document of a list of topics.

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
-use super::{Cleanup, replaced::Replaced, set_cleanup};
+use super::{Cleanup, replaced, set_cleanup};
 use crate::{
     apply::Session,
     batch,
@@ -93,7 +93,7 @@ pub(crate) fn follow_source<V: View>(
     };
     let own = log.table.as_ref().and_then(|table| table.limits.cleanup);
     if let Some(cleanup) = limits.cleanup.or(own.map(|_| Cleanup::default())) {
-        set_cleanup(log, cleanup);
+        set_cleanup(session, log, cleanup);
     }
     let table = log.table.as_deref_mut().expect("the copy of a table is a table");
     table.set_limits(limits);
@@ -127,17 +127,16 @@ pub(super) fn insert<V: View>(
     table: &mut Table,
     row: &Row,
 ) -> Result<(), ViewError> {
-    if store::has_offset(session, of, row.offset)? {
+    if store::head_at(session, (of, table), row.offset)?.is_some() {
         return Ok(());
     }
-    match store::row(session, of, &row.key)? {
+    match store::head(session, (of, table), &row.key)? {
         Some(later) if later.offset >= row.offset => {
             if table.is_topic() {
-                let replaced = Replaced { row: row.clone(), successor: later.offset };
-                replaced.keep(session, of, table.state_mut())?;
+                replaced::keep_whole(session, (of, table), row, later.offset)?;
             }
             Ok(())
         }
-        earlier => store::replace(session, (of, table), earlier.as_ref(), Some(row)),
+        earlier => store::reinstate(session, (of, table), earlier.as_ref(), row),
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Cleanup, Policy, adopt, backlog, schedule, set_cleanup, sweep};
+use super::{Cleanup, Policy, adopt, backlog, moves, schedule, set_cleanup, sweep};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -16,13 +16,14 @@ use crate::{
     logs,
     outcome::LogDescription,
     retention::{self, AT_ONCE, Retention},
-    table::{Row, Table},
+    table::Row,
     types::{Incarnation, LogName, Offset},
     view::View,
 };
 
 const SET_CLEANUP: u8 = 59;
 const COMPACT: u8 = 60;
+const COMPACT_AND_MOVE: u8 = 71;
 
 /// Sets a log's cleanup policy, and makes the log a table if it is none. The policy decides whether
 /// retention compacts records or deletes them, so the two change together.
@@ -68,7 +69,7 @@ impl Replicated for SetCleanup {
         let name = self.name.as_str();
         let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
         adopt(session, &mut log)?;
-        set_cleanup(&mut log, Cleanup { policy: self.policy, first_offset: Offset(0) });
+        set_cleanup(session, &mut log, Cleanup { policy: self.policy, first_offset: Offset(0) });
         let table = log.table.as_deref_mut().expect("a log with a policy is a table");
         table.limits.keep_deletions_ms = self.keep_deletions_ms;
         let had_retention = log.retained.is_some();
@@ -94,15 +95,18 @@ pub struct Compact {
     pub only_deletions: bool,
     /// The rows of those records, sorted by offset.
     pub rows: Vec<Row>,
+    /// The step also moves rows to the table's layout, which needs disk space.
+    pub moves_rows: bool,
 }
 
 answer!(Compact => Compacted(incarnation: Incarnation, has_more: bool));
 
 impl Replicated for Compact {
-    const KINDS: Kinds = &[(COMPACT, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds =
+        &[(COMPACT, FormatLevel::SAFEGUARDS), (COMPACT_AND_MOVE, FormatLevel::SERVICE)];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(COMPACT);
+        out.push(if self.moves_rows { COMPACT_AND_MOVE } else { COMPACT });
         put_text(out, self.name.as_str());
         for number in [self.incarnation.0, self.offsets.start.0, self.offsets.end.0] {
             put_varint(out, number);
@@ -118,13 +122,14 @@ impl Replicated for Compact {
         input.end().map(|()| this)
     }
 
-    fn decode_in(entry: &Bytes, _: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode_in(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         Ok(Self {
             name: input.log_name()?,
             incarnation: Incarnation(input.varint()?),
             offsets: Offset(input.varint()?)..Offset(input.varint()?),
             only_deletions: input.flag()?,
             rows: Row::read_all(entry, input)?,
+            moves_rows: kind == COMPACT_AND_MOVE,
         })
     }
 
@@ -155,8 +160,10 @@ impl Replicated for Compact {
             }
         }
         let is_swept = sweep::step(session, &mut log)?;
-        let has_backlog = log.table.as_deref().and_then(Table::due_backlog).is_some();
+        let table = log.table.as_deref_mut().expect("only a table is compacted");
+        let is_moving = self.moves_rows && !moves::step(session, self.incarnation, table)?;
+        let has_more = !is_swept || is_moving || continues && table.due_backlog().is_some();
         session.set_log(name, Some(log.clone()));
-        Ok(Done::accepted(Some(&log), (self.incarnation, !is_swept || continues && has_backlog)))
+        Ok(Done::accepted(Some(&log), (self.incarnation, has_more)))
     }
 }

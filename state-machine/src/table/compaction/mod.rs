@@ -14,11 +14,13 @@
 //! - `replaced`: the replaced rows; `page`: reading them together with the current rows.
 //! - `backlog`: records that have no rows yet, after a change of the policy.
 //! - `schedule`: when work is due; `sweep`: removing rows in bounded steps.
+//! - `moves`: converting rows to another layout.
 //! - `rewind`: the rows of a mirror's copy that is cut or refilled.
 //! - `commands`: changing the policy, and the step that the leader proposes.
 
 pub(crate) mod backlog;
 pub(crate) mod commands;
+pub(crate) mod moves;
 pub(crate) mod page;
 mod policy;
 pub(crate) mod replaced;
@@ -67,19 +69,28 @@ pub(crate) fn adopt_with<V>(
     let has = |name: &str| attributes.is_some_and(|all| all.entries().contains_key(name));
     let is_topic = table.limits.cleanup.is_some() || TOPIC_ATTRIBUTES.into_iter().any(has);
     let first_offset = table.first_offset();
-    let state = table.compaction.get_or_insert_with(|| Compaction {
+    table.compaction.get_or_insert_with(|| Compaction {
         // Lower levels forget deletions that are still in the log.
         backlog: log.start_offset.max(first_offset)..log.next_offset,
         lacks_only_deletions: log.start_offset < log.next_offset,
         cleared_to: first_offset,
         ..Compaction::default()
     });
-    state.is_topic |= is_topic;
+    if is_topic {
+        make_topic(session, table);
+    }
+}
+
+fn make_topic<V>(session: &Session<'_, V>, table: &mut Table) {
+    if !table.is_topic() {
+        table.state_mut().is_topic = true;
+        moves::begin(session, table);
+    }
 }
 
 /// Gives an adopted table a policy, or makes an ordinary log a table with that policy. The caller
 /// stores the log.
-pub(crate) fn set_cleanup(log: &mut LogMeta, cleanup: Cleanup) {
+pub(crate) fn set_cleanup<V>(session: &Session<'_, V>, log: &mut LogMeta, cleanup: Cleanup) {
     let table = log.table.get_or_insert_with(|| {
         let backlog = log.start_offset..log.next_offset;
         let state = Compaction { backlog, ..Compaction::default() };
@@ -88,8 +99,8 @@ pub(crate) fn set_cleanup(log: &mut LogMeta, cleanup: Cleanup) {
         Box::new(table)
     });
     table.limits.cleanup = Some(Cleanup { first_offset: table.first_offset(), ..cleanup });
+    make_topic(session, table);
     let state = table.state_mut();
-    state.is_topic = true;
     if cleanup.policy == Policy::Delete {
         if state.backlog.is_empty() || state.lacks_only_deletions {
             state.backlog.start = log.next_offset;

@@ -6,7 +6,7 @@ use super::{Compaction, backlog, replaced, state::Oldest};
 use crate::{
     apply::Session,
     keys,
-    limits::COMPACTION_STEP_ROWS,
+    limits::{COMPACTION_STEP_BYTES, COMPACTION_STEP_ROWS},
     mirror::KeptRows,
     table::{Limits, Rows, Table, store},
     types::{Incarnation, Offset},
@@ -110,7 +110,8 @@ pub(crate) fn remove_others<V: View>(
     let mut from = range.start;
     loop {
         let rest = keys::row_by_offset(of, from)..keys::row_by_offset(of, range.end);
-        let page = store::first_stored(session, of, rest, COMPACTION_STEP_ROWS, usize::MAX)?;
+        let page =
+            store::first_stored(session, of, rest, COMPACTION_STEP_ROWS, COMPACTION_STEP_BYTES)?;
         if page.is_empty() {
             return Ok(());
         }
@@ -118,7 +119,7 @@ pub(crate) fn remove_others<V: View>(
             let offset = keys::parse_row_by_offset(&key);
             let offset = offset.map_err(ViewError::damaged("a table's list of rows"))?;
             if !kept.contains(&offset) {
-                let old = store::row_at(session, of, offset)?;
+                let old = store::head_at(session, (of, table), offset)?;
                 store::replace(session, (of, table), old.as_ref(), None)?;
             }
             from = Offset(offset.0 + 1);

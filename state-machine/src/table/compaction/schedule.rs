@@ -110,6 +110,7 @@ fn due(log: &LogMeta, group: &GroupMeta) -> Option<TimestampMs> {
     let limits = RowLimits::of(log);
     let has_rows = state.oldest.offset.max(table.first_offset()) < start;
     if table.due_backlog().is_some()
+        || state.move_from.is_some()
         || state.replaced > 0 && state.first_successor < start
         || state.cleared_to < table.first_offset()
         || has_rows && limits.max_bytes.is_some() && state.measured_to < start

@@ -2,11 +2,17 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
+
 use crate::{
-    codec::{Input, Malformed, list, put_option, put_varint},
-    table::Row,
+    codec::{Input, Malformed, list, put_option, put_sized, put_varint, sized},
     types::{Offset, TimestampMs},
 };
+
+/// The bits of the stored form's first byte.
+const IS_TOPIC: u8 = 1;
+const HAS_REPLACED_BYTES: u8 = 2;
+const HAS_MOVES: u8 = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Compaction {
@@ -26,6 +32,8 @@ pub(crate) struct Compaction {
     pub(crate) replaced: u64,
     /// The wrapping sum of their hashes.
     pub(crate) replaced_digest: u128,
+    /// The bytes of their values.
+    pub(crate) replaced_bytes: u64,
     /// None of them has an earlier successor.
     pub(super) first_successor: Offset,
     /// No current row is stored below this offset.
@@ -34,6 +42,8 @@ pub(crate) struct Compaction {
     pub(super) measured_to: Offset,
     pub(super) measured_bytes: u64,
     pub(super) oldest: Oldest,
+    /// The rows from this key on may have to [move](super::moves).
+    pub(crate) move_from: Option<Bytes>,
 }
 
 /// All records below `offset` had left the log at the time `at`.
@@ -70,12 +80,24 @@ impl Compaction {
     }
 
     /// What a current row adds to `measured_bytes`.
-    pub(super) fn measure(&self, row: Option<&Row>) -> u64 {
-        row.filter(|row| row.offset < self.measured_to).map_or(0, |row| row.record.len() as u64)
+    pub(super) fn measure(&self, offset: Offset, record_bytes: u64) -> u64 {
+        if offset < self.measured_to { record_bytes } else { 0 }
     }
 
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
-        out.extend([self.is_topic, self.lacks_only_deletions].map(u8::from));
+        let bit = |bit: u8, is_set: bool| if is_set { bit } else { 0 };
+        out.push(
+            bit(IS_TOPIC, self.is_topic)
+                | bit(HAS_REPLACED_BYTES, self.replaced_bytes > 0)
+                | bit(HAS_MOVES, self.move_from.is_some()),
+        );
+        if self.replaced_bytes > 0 {
+            put_varint(out, self.replaced_bytes);
+        }
+        if let Some(key) = &self.move_from {
+            put_sized(out, key);
+        }
+        out.push(u8::from(self.lacks_only_deletions));
         put_option(out, self.due.map(|due| due.0));
         out.extend_from_slice(&self.replaced_digest.to_le_bytes());
         for number in [
@@ -101,8 +123,17 @@ impl Compaction {
     }
 
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let bits = input.u8()?;
+        if bits > IS_TOPIC | HAS_REPLACED_BYTES | HAS_MOVES {
+            return Err(Malformed("a state of compaction this build does not know"));
+        }
+        let has = |bit: u8| bits & bit != 0;
         Ok(Self {
-            is_topic: input.flag()?,
+            is_topic: has(IS_TOPIC),
+            replaced_bytes: if has(HAS_REPLACED_BYTES) { input.varint()? } else { 0 },
+            move_from: has(HAS_MOVES)
+                .then(|| sized(input).map(Bytes::copy_from_slice))
+                .transpose()?,
             lacks_only_deletions: input.flag()?,
             due: input.option()?.map(TimestampMs),
             replaced_digest: u128::from_le_bytes(input.array()?),

@@ -57,7 +57,7 @@ impl<V: View> Sweep<'_, '_, V> {
     }
 
     fn remove(&mut self, row: &Row) -> Result<(), ViewError> {
-        store::replace(self.session, (self.of, self.table), Some(row), None)
+        store::remove(self.session, (self.of, self.table), &row.key, row.offset)
     }
 
     /// Removes the rows below the table's first offset.
@@ -105,7 +105,8 @@ impl<V: View> Sweep<'_, '_, V> {
         let page = self.page(from..self.start)?;
         let page = page.with_replaced(&view, self.of, from..self.start, STEP)?;
         for row in &page.rows {
-            let current = store::has_offset(self.session, self.of, row.offset)?.then_some(row);
+            let head = store::head(self.session, (self.of, self.table), &row.key)?;
+            let current = head.is_some_and(|head| head.offset == row.offset).then_some(row);
             let state = self.table.state_mut();
             let bytes = current.map_or(0, |row| row.record.len() as u64);
             state.oldest = Oldest { offset: row.offset, timestamp: row.timestamp, bytes };

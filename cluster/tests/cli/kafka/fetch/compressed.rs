@@ -5,6 +5,8 @@ use kafka_protocol::messages::{
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 
+use quorate_packing::kafka::{Form, GZIP, Header, LZ4, Records, UNCOMPRESSED};
+
 use super::{LONG_WAIT_MS, MIB, Sdk, fetch, fetch_one, offsets, receive, records, waiting};
 use crate::{
     cluster::Cluster,
@@ -59,4 +61,40 @@ fn a_compressed_batch_is_fetched_as_it_was_sent_unless_the_consumer_needs_it_con
     connection.create_topic("stamped", 1, &[("message.timestamp.type", "LogAppendTime")]);
     produce(connection, "stamped");
     assert!(records(&fetch_one(connection, "stamped", 0, MIB))[0].timestamp > 1 << 40);
+}
+
+#[test]
+fn a_compacted_topic_is_served_compressed_if_it_was_sent_so_or_names_a_codec() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    let connection = &mut gateway.connect();
+    let sdk = Sdk::of(&cluster);
+    let value = [b'v'; 2000];
+    let table = [
+        ("sent", "producer", true, GZIP),
+        ("plain", "producer", false, UNCOMPRESSED),
+        ("named", "lz4", false, LZ4),
+        ("off", "uncompressed", true, UNCOMPRESSED),
+    ];
+    for (name, setting, was_compressed, codec) in table {
+        let settings = [("cleanup.policy", "compact"), ("compression.type", setting)];
+        connection.create_topic(name, 1, &settings);
+        for key in ["a", "b"] {
+            let mut batch = quorate_client::BatchBuilder::new();
+            batch.push_nullable(Some(key.as_bytes()), Some(&value), &[], Some(9)).unwrap();
+            let batch = batch.build().unwrap();
+            let batch = if was_compressed { batch.sent_as(100, None) } else { batch };
+            sdk.runtime.block_on(sdk.client.append_once(name, batch, &Default::default())).unwrap();
+        }
+        // A row, and a record of the log.
+        sdk.trim(name, 1);
+        for offset in [0, 1] {
+            let fetched = fetch_one(connection, name, offset, MIB).records.unwrap();
+            let header = Header::of(&fetched).unwrap();
+            assert_eq!((header.codec(), header.base_offset), (codec, offset), "{name}");
+            let mut scratch = vec![0; MIB as usize];
+            let mut records = Records::of(&fetched, Form::Regular, &mut scratch).unwrap();
+            assert_eq!(records.read().unwrap().unwrap().value, Some(&value[..]), "{name}");
+        }
+    }
 }

@@ -200,6 +200,7 @@ mod tests {
             last_timestamp: TimestampMs(19),
             stored_bytes: 0,
             sent_bytes: None,
+            sent_compressed: false,
             producers: 0,
             read_level: None,
             retention: None,
