@@ -7,6 +7,7 @@ use futures::future::LocalBoxFuture;
 use quorate_client::{Client, Level};
 use quorate_kit::{
     exit::Failure,
+    listen,
     options::Global,
     output::Output,
     sdk,
@@ -53,8 +54,8 @@ pub fn run<'a>(
         let cannot_listen = |why: std::io::Error| {
             Failure::refused(format!("can't listen on {address}: {}", sdk::plain(&why.to_string())))
         };
-        let listener = quorate_kit::listen::bind(address).map_err(cannot_listen)?;
-        let address = listener.local_addr().map_err(cannot_listen)?;
+        let socket = listen::reserve(address).map_err(cannot_listen)?;
+        let address = socket.local_addr().map_err(cannot_listen)?;
         let advertised = args.advertise.clone().or_else(|| address.to_string().parse().ok());
         let advertised = advertised.ok_or_else(|| {
             Failure::usage(format!("Kafka clients can't connect to {address}")).advise(
@@ -84,6 +85,8 @@ pub fn run<'a>(
             started = starting => started?,
             () = service.stopping() => return Ok(()),
         };
+        // Not earlier: clients and other gateways take an accepted connection as a sign of service.
+        let listener = socket.listen(listen::BACKLOG).map_err(cannot_listen)?;
         let Joined { who, sites, origin, brokers, defaults } = joined;
         let broker_id = brokers.own_id();
         let at_origin = global.with_first_site(origin.site);

@@ -1,6 +1,9 @@
 //! Kafka gateways without the group that keeps their leases, or a partition.
 
-use std::time::{Duration, Instant};
+use std::{
+    net::TcpStream,
+    time::{Duration, Instant},
+};
 
 use kafka_protocol::{
     ResponseError::{CoordinatorNotAvailable, NotLeaderOrFollower},
@@ -12,6 +15,7 @@ use kafka_protocol::{
 
 use super::{apart, append, lose_group, with_logs};
 use crate::{
+    cluster::Cluster,
     kafka::{
         groups::client::{Member, SUBSCRIPTION, TOPIC},
         harness::{Connection, Gateway, text, topic},
@@ -56,7 +60,7 @@ fn consumer_groups_continue_without_the_leases_unless_the_gateway_is_cut_off() {
 fn gateways_take_over_and_restart_without_the_leases() {
     let mut cluster = apart();
     let first = Gateway::start(&cluster, &[]);
-    let mut second = Gateway::start(&cluster, &["--timeout", "3s"]);
+    let mut second = Gateway::start(&cluster, &["--timeout", "10m"]);
     first.connect().create_topic(TOPIC, 1, &[]);
     cluster.wait("both brokers", |_| first.brokers().len() == 2);
     let both = first.brokers();
@@ -74,6 +78,21 @@ fn gateways_take_over_and_restart_without_the_leases() {
     cluster.start_node(1);
     drop(first);
     cluster.wait("its own lease", |_| second.brokers() == both[1..]);
+}
+
+#[test]
+fn a_gateway_refuses_connections_until_it_can_answer() {
+    let mut cluster = Cluster::of(1);
+    let mut gateway = Gateway::start(&cluster, &[]);
+    gateway.process.kill().unwrap();
+    cluster.kill_node(1);
+    let command = cluster.command(&["gateway", "--kafka", &gateway.address, "--timeout", "1s"]);
+    gateway.process.start(command).unwrap();
+    gateway.await_line("waiting for the cluster");
+    TcpStream::connect(&gateway.address).unwrap_err();
+    cluster.start_node(1);
+    gateway.await_line("listening for Kafka clients");
+    assert_eq!(gateway.brokers().len(), 1);
 }
 
 /// Each topic's end or error code. All requests are sent before the first answer is read.

@@ -232,10 +232,11 @@ impl Brokers {
         id: Option<i32>,
         published: Options,
     ) -> Result<Registration<Self>, Error> {
-        let suspended = match create_log(client).await {
+        let impatient = client.with_circuit_breaker(true);
+        let suspended = match create_log(&impatient).await {
             Ok(()) => None,
             Err(error) if error.is_retryable() => {
-                Some(suspended_leases(client).await.ok_or(error)?)
+                Some(suspended_leases(&impatient).await.ok_or(error)?)
             }
             Err(error) => return Err(error),
         };
