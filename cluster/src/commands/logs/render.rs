@@ -192,7 +192,7 @@ partial       catching up; its cursors may lag
             ..Default::default()
         };
         let rows = wire::TableInfo {
-            replaced_bytes: 0,
+            replaced_bytes: 1024,
             keys: 1200,
             bytes: 2048,
             limits: Some(limits),
@@ -202,7 +202,7 @@ partial       catching up; its cursors may lag
         };
         let users = LogInfo { table: Some(rows), ..log() };
         let want = "\
-table         1,200 keys, 2.00 KiB; incomplete: this copy still lacks rows
+table         1,200 keys, 2.00 KiB, and 1.00 KiB of replaced values; incomplete: this copy still lacks rows
 table limits  at most 10.0 GiB; remembers deletions for 1d 00h
 ";
         assert_eq!(text(&users), text(&log()) + want);

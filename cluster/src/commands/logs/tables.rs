@@ -143,8 +143,12 @@ pub(super) fn facts(log: &LogInfo) -> Vec<(&'static str, String)> {
         CleanupPolicy::CompactAndDelete => "; cleanup.policy=compact,delete: old rows are deleted",
         CleanupPolicy::Delete => "; cleanup.policy=delete: new records get no rows",
     };
+    let replaced = match table.replaced_bytes {
+        0 => String::new(),
+        bytes => format!(", and {} of replaced values", units::bytes(bytes)),
+    };
     vec![
-        ("table", format!("{keys}, {}{incomplete}{policy}", units::bytes(table.bytes))),
+        ("table", format!("{keys}, {}{replaced}{incomplete}{policy}", units::bytes(table.bytes))),
         ("table limits", limits_text(log)),
     ]
 }

@@ -60,6 +60,9 @@ struct AncestorView {
 pub struct TableView {
     pub keys: u64,
     pub bytes: u64,
+    /// The replaced values that a topic still stores. Left out if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced_bytes: Option<NonZeroU64>,
     /// Null if there is no limit.
     pub max_bytes: Option<u64>,
     pub keep_deletions_ms: Option<u64>,
@@ -84,6 +87,7 @@ impl TableView {
         Some(Self {
             keys: table.keys,
             bytes: table.bytes,
+            replaced_bytes: NonZeroU64::new(table.replaced_bytes),
             max_bytes: limits.and_then(|limits| limits.max_bytes),
             keep_deletions_ms: limits.and_then(|limits| limits.keep_deletions_ms),
             default_ttl_ms: log.default_ttl_ms(),
