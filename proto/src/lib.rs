@@ -18,6 +18,7 @@ pub mod placement;
 pub mod refusals;
 pub mod requests;
 pub mod route;
+mod row_batch;
 mod runners;
 pub mod services;
 pub mod sites;

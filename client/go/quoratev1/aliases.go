@@ -312,6 +312,7 @@ type GetKeysRequest = pb.GetKeysRequest
 type GetKeysResponse = pb.GetKeysResponse
 type ScanTableRequest = pb.ScanTableRequest
 type ScanTableResponse = pb.ScanTableResponse
+type RowBatch = pb.RowBatch
 type DeleteRowsRequest = pb.DeleteRowsRequest
 type DeleteRowsResponse = pb.DeleteRowsResponse
 type SetTableLimitsRequest = pb.SetTableLimitsRequest

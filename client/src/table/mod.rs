@@ -49,7 +49,7 @@ pub use create::{TableLimits, TableOptions};
 pub use follow::{Follow, FollowEvent, Follower};
 pub use get::{Found, FoundMany};
 pub use prefix::DeletedRows;
-pub use quorate_proto::v1::TableInfo;
+pub use quorate_proto::v1::{RowBatch, TableInfo};
 pub use row::{KeyFilter, Row};
 pub use scan::{Scan, Scanner};
 pub use write::{Expect, Write};

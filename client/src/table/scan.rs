@@ -4,7 +4,8 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, future::BoxFuture};
-use quorate_proto::v1::{self as wire, ReadHeader};
+use prost::Message;
+use quorate_proto::v1::{self as wire, ReadHeader, RowBatch};
 
 use super::{Row, Table};
 use crate::{
@@ -102,12 +103,6 @@ impl Scan {
         self
     }
 
-    /// Ends a scan [by offset](Self::from_offset) at the log's start. Nodes before 0.10.0 ignore this.
-    pub fn compacted_only(mut self) -> Self {
-        self.request.compacted_only = true;
-        self
-    }
-
     /// Sets how fresh the answer must be. Default: the table's own level, or linearizable if it has
     /// none; in a session, eventual.
     pub fn consistency(mut self, consistency: Consistency) -> Self {
@@ -123,11 +118,28 @@ impl Scan {
         self.open_boxed().await
     }
 
+    /// Reads the rows from offset `from` up to the log's start, without decoding their records. They
+    /// have to fit into memory, so set [`Self::max_bytes`].
+    ///
+    /// # Errors
+    /// The same as [`Self::open`] and [`Scanner::next`].
+    pub async fn compacted(mut self, from: u64) -> Result<(ReadHeader, Vec<RowBatch>)> {
+        self.request.compacted_only = true;
+        let mut scanner = self.from_offset(from).open().await?;
+        let mut batches = Vec::new();
+        while let Some(message) = scanner.next_message().await? {
+            let start = scanner.header.start_offset;
+            batches.push(message.batch.unwrap_or_else(|| batch_below(start, &message.rows)));
+        }
+        batches.retain(|batch| !batch.offsets.is_empty());
+        Ok((scanner.header, batches))
+    }
+
     fn open_boxed(self) -> BoxFuture<'static, Result<Scanner>> {
         Box::pin(async move {
             let (client, log) = (&self.table.client, self.table.name());
             let mut reading = Reading::new(self.table.session.as_ref(), log, &self.consistency);
-            let ((answers, header, rows), endpoint) = loop {
+            let ((answers, header, first), endpoint) = loop {
                 let consistency = Some(reading.required().to_wire());
                 let request = wire::ScanTableRequest { consistency, ..self.request.clone() };
                 let call = Call::read("ScanTable", log, reading.required());
@@ -142,9 +154,10 @@ impl Scan {
             client.learn(log, &endpoint, &header);
             client.learn_level(log, reading.required(), &header);
             reading.answered(&header);
-            let (answers, rows) = (Ok(Some(answers.into())), rows.into_iter());
+            let answers = Ok(Some(answers.into()));
+            let rows = Vec::new().into_iter();
             let transport = client.shared.transport_to(&endpoint).clone();
-            Ok(Scanner { answers, rows, header, endpoint, transport })
+            Ok(Scanner { answers, first: Some(first), rows, header, endpoint, transport })
         })
     }
 }
@@ -155,7 +168,7 @@ async fn begin(
     to: Endpoint,
     request: wire::ScanTableRequest,
     timeout: Duration,
-) -> Result<(Answers<wire::ScanTableResponse>, ReadHeader, Vec<Row>)> {
+) -> Result<(Answers<wire::ScanTableResponse>, ReadHeader, wire::ScanTableResponse)> {
     let required = Required::by(request.consistency.as_ref());
     let reverse = request.reverse;
     let began = async {
@@ -167,12 +180,21 @@ async fn begin(
             return Err(Error::of(ErrorKind::Unsupported, why));
         }
         required.check(first.header.as_mut())?;
-        Ok((answers, present(first.header, "header")?, Row::all_from_wire(first.rows)?))
+        Ok((answers, present(first.header.take(), "header")?, first))
     };
     let began = std::pin::pin!(began);
     let began = slow_line::timeout(timeout, || transport.since_progress(&to), began).await;
     let began = began.unwrap_or_else(|| Err(silent(timeout)));
     began.map_err(|error| error.at(to.as_str()))
+}
+
+/// Nodes before 0.10.0 send single rows, and don't stop at the log's `start`.
+fn batch_below(start: u64, rows: &[wire::Row]) -> RowBatch {
+    let encode =
+        |row: &wire::Row| row.record.as_ref().map(Message::encode_to_vec).unwrap_or_default();
+    let records: Vec<_> = rows.iter().take_while(|row| row.offset < start).map(encode).collect();
+    let rows = rows.iter().zip(&records);
+    RowBatch::of(rows.map(|(row, record)| (row.offset, row.timestamp_ms, &record[..])))
 }
 
 fn silent(time: Duration) -> Error {
@@ -187,6 +209,8 @@ fn silent(time: Duration) -> Error {
 pub struct Scanner {
     /// `None` at the end. The mutex is only for `Sync`: it is never locked.
     answers: Result<Option<tokio::sync::Mutex<Answers<wire::ScanTableResponse>>>>,
+    /// The message that came with the header, until it is taken.
+    first: Option<wire::ScanTableResponse>,
     /// Received, but not yet returned.
     rows: std::vec::IntoIter<Row>,
     header: ReadHeader,
@@ -253,29 +277,60 @@ impl Scanner {
     /// Waits until there is a row to return, or the scan has ended.
     async fn receive(&mut self) -> Result<()> {
         while self.rows.as_slice().is_empty() {
-            let Some(answers) = self.answers.as_mut().map_err(|error| error.clone())? else {
-                break;
-            };
-            let since_progress = || self.transport.since_progress(&self.endpoint);
-            let message = slow_line::timeout(IDLE, since_progress, answers.get_mut().next()).await;
-            let Some(message) = message.unwrap_or_else(|| Some(Err(silent(IDLE)))) else {
-                self.answers = Ok(None);
-                break;
-            };
-            match message.and_then(|message| Row::all_from_wire(message.rows)) {
-                Ok(rows) => self.rows = rows.into_iter(),
-                Err(error) => {
-                    let why = format!("the scan is incomplete; scan again: {}", error.message());
-                    self.answers = Err(error.with_message(why).at(self.endpoint.as_str()));
-                }
-            }
+            let Some(message) = self.next_message().await? else { break };
+            let rows = Row::all_from_wire(message.rows).map_err(|error| self.fail(error))?;
+            self.rows = rows.into_iter();
         }
         Ok(())
+    }
+
+    async fn next_message(&mut self) -> Result<Option<wire::ScanTableResponse>> {
+        if let Some(first) = self.first.take() {
+            return Ok(Some(first));
+        }
+        let Some(answers) = self.answers.as_mut().map_err(|error| error.clone())? else {
+            return Ok(None);
+        };
+        let since_progress = || self.transport.since_progress(&self.endpoint);
+        let message = slow_line::timeout(IDLE, since_progress, answers.get_mut().next()).await;
+        let message = message.unwrap_or_else(|| Some(Err(silent(IDLE))));
+        if message.is_none() {
+            self.answers = Ok(None);
+        }
+        message.transpose().map_err(|error| self.fail(error))
+    }
+
+    /// Returns the error that all later calls get too.
+    fn fail(&mut self, error: Error) -> Error {
+        let why = format!("the scan is incomplete; scan again: {}", error.message());
+        let error = error.with_message(why).at(self.endpoint.as_str());
+        self.answers = Err(error.clone());
+        error
     }
 }
 
 impl fmt::Debug for Scanner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Scanner").field("header", &self.header).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_nodes_rows_become_a_batch_that_ends_at_the_logs_start() {
+        let record =
+            |offset| wire::Record { key: Some(format!("k{offset}").into()), ..Default::default() };
+        let rows = [3, 7, 9].map(|offset| wire::Row {
+            record: Some(record(offset)),
+            offset,
+            timestamp_ms: 100 + offset,
+        });
+        let batch = batch_below(9, &rows);
+        assert_eq!(batch.offsets, [3, 7]);
+        assert_eq!(batch.timestamps_ms, [103, 107]);
+        assert_eq!(wire::RecordBatch::decode(batch.records).unwrap().records, [3, 7].map(record));
     }
 }

@@ -72,7 +72,7 @@ impl Script {
     /// A scan of the state that ends at `end`.
     fn scan(&self, end: u64, rows: &[(&'static str, u64)], then: Option<Error>) {
         let rows = rows.iter().map(|(key, offset)| row(key, *offset, false)).collect();
-        let first = Ok(ScanTableResponse { header: header(end), rows, reversed: false });
+        let first = Ok(ScanTableResponse { header: header(end), rows, ..Default::default() });
         self.scans.lock().unwrap().push_back([first].into_iter().chain(then.map(Err)).collect());
     }
 

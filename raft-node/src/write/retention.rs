@@ -44,7 +44,7 @@ const STEP: Duration = Duration::from_millis(10);
 const STEPS: usize = 80;
 
 /// The fewest logs in a portion, because on an idle group each portion costs an entry.
-const SMALLEST_PORTION: usize = 4;
+const SMALLEST_PORTION: usize = 32;
 
 /// Logs that are taken from the list at a time. If there are more, the next page follows at once.
 const PAGE: usize = STEPS * 256;

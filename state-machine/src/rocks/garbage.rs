@@ -16,7 +16,7 @@ use crate::{
 pub(super) const LITTLE: u64 = 1 << 20;
 
 /// Deleting trimmed batches may rewrite all others. So under load it waits until they are this part of the store.
-const WORTH_DELETING_BUSY: u64 = 8;
+const WORTH_DELETING_BUSY: u64 = 4;
 
 /// The same in an idle store.
 const WORTH_DELETING_IDLE: u64 = 64;
@@ -142,8 +142,8 @@ mod tests {
             (MIB - 1, 0, 0, [false, false, true]),
             (MIB, 0, 65 * MIB, [false, false, true]),
             (MIB, 0, 64 * MIB, [false, true, true]),
-            (MIB, 9 * MIB, 2 * MIB, [false, true, true]),
-            (MIB, 8 * MIB, 8 * MIB, [true, true, true]),
+            (MIB, 5 * MIB, 2 * MIB, [false, true, true]),
+            (MIB, 4 * MIB, 4 * MIB, [true, true, true]),
         ] {
             let is_due =
                 |load| !trimmed(bytes, kept_bytes).take(load, file_bytes).trimmed.is_empty();

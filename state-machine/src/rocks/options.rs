@@ -6,7 +6,10 @@ use parking_lot::Mutex;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options, WriteOptions};
 
 use super::segments::Usage;
-use crate::store::{Compression, DiskWaits};
+use crate::{
+    keys::OF_INCARNATION_BYTES,
+    store::{Compression, DiskWaits},
+};
 
 /// Batches of at least this many bytes go to blob files, so that compactions move only their keys.
 /// From about 1 KiB on this makes apply faster, and its slowest calls several times shorter.
@@ -58,6 +61,9 @@ pub(super) fn wants_blob_gc(on: bool, garbage: u64, total: u64) -> bool {
 
 /// Most memtables. Apply has to wait if all of them are full.
 const MEMTABLES: i32 = 4;
+
+/// The share of a memtable for its Bloom filter. Most rows that a table's writes look up are older than the memtable.
+const MEMTABLE_FILTER: f64 = 0.01;
 
 /// Most open files of one group's state, by default.
 const OPEN_FILES: i32 = 512;
@@ -183,9 +189,13 @@ impl StoreOptions {
         table.set_format_version(6);
 
         // RocksDB would allocate megabytes ahead for each file. On a nearly full disk that takes the last
-        // blocks, and its next small write fails. The library has no setter for either option.
-        let unlisted =
-            format!("allow_fallocate=false;memtable_max_range_deletions={RANGE_DELETIONS}");
+        // blocks, and its next small write fails.
+        // A log's new keys ascend, so the memtable begins its search at the log's previous key.
+        // The library has no setters for these options.
+        let unlisted = format!(
+            "allow_fallocate=false;memtable_max_range_deletions={RANGE_DELETIONS};\
+             memtable_insert_with_hint_prefix_extractor=capped:{OF_INCARNATION_BYTES}"
+        );
         let mut options = Options::default()
             .get_options_from_string(&unlisted)
             .expect("RocksDB knows these options");
@@ -194,6 +204,8 @@ impl StoreOptions {
         options.set_block_based_table_factory(&table);
         options.set_write_buffer_size(self.shared_memtable_bytes());
         options.set_max_write_buffer_number(MEMTABLES);
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER);
         options.set_max_open_files((f64::from(self.open_files) * *self.share.lock()) as i32);
         options.set_compression_type(compression);
         options.set_target_file_size_base(TABLE_BYTES);

@@ -251,8 +251,12 @@ impl Stored {
 impl View for Stored {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         let get = |options| self.snapshot().get_pinned_opt(key, options).map_err(storage);
-        let value = get(cached(ReadOptions::default()))
-            .or_else(|_| self.on_disk(key, || get(ReadOptions::default())))?;
+        let on_disk = || self.on_disk(key, || get(ReadOptions::default()));
+        let value = if DiskWaits::may_wait() {
+            on_disk()?
+        } else {
+            get(cached(ReadOptions::default())).or_else(|_| on_disk())?
+        };
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 

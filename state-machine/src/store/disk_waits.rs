@@ -1,5 +1,11 @@
 //! How the views of a store wait for the disk (docs/adr/0042).
 
+use std::cell::Cell;
+
+thread_local! {
+    static MAY_WAIT: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Runs every read of a view that memory can't answer. So the store's owner decides in one place what
 /// happens to the other work of a thread that has to wait.
 #[derive(Clone, Copy, Debug)]
@@ -12,10 +18,18 @@ impl DiskWaits {
         Self(wait)
     }
 
-    pub(crate) fn run<T>(self, read: impl FnOnce() -> T) -> T {
+    /// Whether the calling thread is inside [`Self::run`], where trying memory first gains nothing.
+    pub(crate) fn may_wait() -> bool {
+        MAY_WAIT.get()
+    }
+
+    /// Runs reads that may wait for the disk. A caller with many lookups saves time by running all of them in one call.
+    pub fn run<T>(self, read: impl FnOnce() -> T) -> T {
         let mut read = Some(read);
         let mut result = None;
+        let outer = MAY_WAIT.replace(true);
         self.0(&mut || result = read.take().map(|read| read()));
+        MAY_WAIT.set(outer);
         result.expect("invariant: a wait runs its read once")
     }
 }

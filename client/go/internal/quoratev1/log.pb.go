@@ -8621,7 +8621,7 @@ type ScanTableRequest struct {
 	KeysOnly bool `protobuf:"varint,10,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// Send the same range from its last key to its first. Not together with `from_offset`.
 	Reverse bool `protobuf:"varint,11,opt,name=reverse,proto3" json:"reverse,omitempty"`
-	// With `from_offset`: stop at the log's start. Releases before 0.10.0 ignore this.
+	// With `from_offset`: stop at the log's start, and answer with `batch` instead of `rows`. Releases before 0.10.0 ignore this.
 	CompactedOnly bool `protobuf:"varint,12,opt,name=compacted_only,json=compactedOnly,proto3" json:"compacted_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8747,7 +8747,8 @@ type ScanTableResponse struct {
 	Header *ReadHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Rows   []*Row      `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
 	// Only in the first message. Confirms `reverse`, which releases before 0.9.0 ignore.
-	Reversed      bool `protobuf:"varint,3,opt,name=reversed,proto3" json:"reversed,omitempty"`
+	Reversed      bool      `protobuf:"varint,3,opt,name=reversed,proto3" json:"reversed,omitempty"`
+	Batch         *RowBatch `protobuf:"bytes,4,opt,name=batch,proto3" json:"batch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8803,6 +8804,76 @@ func (x *ScanTableResponse) GetReversed() bool {
 	return false
 }
 
+func (x *ScanTableResponse) GetBatch() *RowBatch {
+	if x != nil {
+		return x.Batch
+	}
+	return nil
+}
+
+// Rows whose records a node sends as it has stored them.
+type RowBatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A serialized RecordBatch.
+	Records []byte `protobuf:"bytes,1,opt,name=records,proto3" json:"records,omitempty"`
+	// Both have one element for each record.
+	Offsets       []uint64 `protobuf:"varint,2,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	TimestampsMs  []uint64 `protobuf:"varint,3,rep,packed,name=timestamps_ms,json=timestampsMs,proto3" json:"timestamps_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RowBatch) Reset() {
+	*x = RowBatch{}
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RowBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RowBatch) ProtoMessage() {}
+
+func (x *RowBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RowBatch.ProtoReflect.Descriptor instead.
+func (*RowBatch) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *RowBatch) GetRecords() []byte {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *RowBatch) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *RowBatch) GetTimestampsMs() []uint64 {
+	if x != nil {
+		return x.TimestampsMs
+	}
+	return nil
+}
+
 type DeleteRowsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -8822,7 +8893,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8834,7 +8905,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8847,7 +8918,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -8917,7 +8988,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8929,7 +9000,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8942,7 +9013,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -9005,7 +9076,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9088,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9101,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -9080,7 +9151,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9092,7 +9163,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9105,7 +9176,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -9178,7 +9249,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9190,7 +9261,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9203,7 +9274,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -10053,11 +10124,16 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x0ecompacted_only\x18\f \x01(\bR\rcompactedOnlyB\t\n" +
 	"\a_to_keyB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
-	"\f_from_offset\"\x84\x01\n" +
+	"\f_from_offset\"\xb0\x01\n" +
 	"\x11ScanTableResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
 	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\x12\x1a\n" +
-	"\breversed\x18\x03 \x01(\bR\breversed\"\xa7\x02\n" +
+	"\breversed\x18\x03 \x01(\bR\breversed\x12*\n" +
+	"\x05batch\x18\x04 \x01(\v2\x14.quorate.v1.RowBatchR\x05batch\"c\n" +
+	"\bRowBatch\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\fR\arecords\x12\x18\n" +
+	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12#\n" +
+	"\rtimestamps_ms\x18\x03 \x03(\x04R\ftimestampsMs\"\xa7\x02\n" +
 	"\x11DeleteRowsRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x19\n" +
@@ -10281,7 +10357,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
 	(Ack)(0),                        // 1: quorate.v1.Ack
@@ -10395,11 +10471,12 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*GetKeysResponse)(nil),         // 109: quorate.v1.GetKeysResponse
 	(*ScanTableRequest)(nil),        // 110: quorate.v1.ScanTableRequest
 	(*ScanTableResponse)(nil),       // 111: quorate.v1.ScanTableResponse
-	(*DeleteRowsRequest)(nil),       // 112: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 113: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 114: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 115: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 116: quorate.v1.ErrorDetail
+	(*RowBatch)(nil),                // 112: quorate.v1.RowBatch
+	(*DeleteRowsRequest)(nil),       // 113: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 114: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 115: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 116: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 117: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	15,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -10417,7 +10494,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	23,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	24,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	116, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	117, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	22,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	64,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -10511,7 +10588,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	29,  // 106: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
 	92,  // 107: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
 	100, // 108: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	116, // 109: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	117, // 109: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
 	8,   // 110: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
 	109, // 111: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
 	90,  // 112: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
@@ -10524,7 +10601,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	93,  // 119: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
 	98,  // 120: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
 	100, // 121: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	116, // 122: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	117, // 122: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
 	100, // 123: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
 	99,  // 124: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
 	84,  // 125: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
@@ -10544,80 +10621,81 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	81,  // 139: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
 	84,  // 140: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
 	102, // 141: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	1,   // 142: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	30,  // 143: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	103, // 144: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	105, // 145: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	31,  // 146: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 147: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	11,  // 148: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	10,  // 149: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	83,  // 150: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	30,  // 151: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	84,  // 152: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	13,  // 153: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	12,  // 154: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	37,  // 155: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	39,  // 156: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	41,  // 157: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	43,  // 158: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	45,  // 159: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	47,  // 160: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	51,  // 161: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	55,  // 162: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	53,  // 163: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	49,  // 164: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	23,  // 165: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	26,  // 166: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	28,  // 167: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	59,  // 168: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	65,  // 169: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	71,  // 170: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	67,  // 171: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	77,  // 172: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	73,  // 173: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	79,  // 174: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	86,  // 175: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	87,  // 176: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	93,  // 177: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	94,  // 178: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	108, // 179: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	110, // 180: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	114, // 181: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	112, // 182: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	38,  // 183: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	40,  // 184: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	42,  // 185: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	44,  // 186: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	46,  // 187: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	48,  // 188: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	52,  // 189: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	56,  // 190: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	54,  // 191: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	50,  // 192: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	24,  // 193: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	27,  // 194: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	29,  // 195: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	60,  // 196: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	66,  // 197: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	72,  // 198: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	68,  // 199: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	78,  // 200: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	74,  // 201: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	80,  // 202: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	100, // 203: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	91,  // 204: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	100, // 205: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	97,  // 206: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	109, // 207: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	111, // 208: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	115, // 209: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	113, // 210: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	183, // [183:211] is the sub-list for method output_type
-	155, // [155:183] is the sub-list for method input_type
-	155, // [155:155] is the sub-list for extension type_name
-	155, // [155:155] is the sub-list for extension extendee
-	0,   // [0:155] is the sub-list for field type_name
+	112, // 142: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
+	1,   // 143: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	30,  // 144: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	103, // 145: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	105, // 146: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	31,  // 147: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 148: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	11,  // 149: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	10,  // 150: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	83,  // 151: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	30,  // 152: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	84,  // 153: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	13,  // 154: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	12,  // 155: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	37,  // 156: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	39,  // 157: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	41,  // 158: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	43,  // 159: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	45,  // 160: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	47,  // 161: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	51,  // 162: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	55,  // 163: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	53,  // 164: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	49,  // 165: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	23,  // 166: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	26,  // 167: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	28,  // 168: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	59,  // 169: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	65,  // 170: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	71,  // 171: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	67,  // 172: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	77,  // 173: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	73,  // 174: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	79,  // 175: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	86,  // 176: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	87,  // 177: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	93,  // 178: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	94,  // 179: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	108, // 180: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	110, // 181: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	115, // 182: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	113, // 183: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	38,  // 184: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	40,  // 185: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	42,  // 186: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	44,  // 187: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	46,  // 188: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	48,  // 189: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	52,  // 190: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	56,  // 191: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	54,  // 192: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	50,  // 193: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	24,  // 194: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	27,  // 195: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	29,  // 196: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	60,  // 197: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	66,  // 198: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	72,  // 199: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	68,  // 200: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	78,  // 201: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	74,  // 202: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	80,  // 203: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	100, // 204: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	91,  // 205: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	100, // 206: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	97,  // 207: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	109, // 208: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	111, // 209: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	116, // 210: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	114, // 211: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	184, // [184:212] is the sub-list for method output_type
+	156, // [156:184] is the sub-list for method input_type
+	156, // [156:156] is the sub-list for extension type_name
+	156, // [156:156] is the sub-list for extension extendee
+	0,   // [0:156] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -10705,10 +10783,10 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[94].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[96].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[98].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[99].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[100].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[102].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[101].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[103].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -10717,7 +10795,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   103,
+			NumMessages:   104,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

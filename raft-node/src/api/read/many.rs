@@ -35,6 +35,7 @@ use crate::{
         small_calls,
     },
     connections::Backlog,
+    runtime,
 };
 
 /// Maximum number of reads that one stream serves concurrently.
@@ -60,6 +61,8 @@ pub(in crate::api) fn many(
     let mut last_call = LastCall::for_reads(&context);
     let mut in_flight = FuturesUnordered::new();
     let mut has_writes = false;
+    // How many of the latest reads in a row were gets.
+    let mut gets: usize = 0;
     // An answer that did not fit into the last message.
     let mut left: Option<ReadAnswer> = None;
     Box::pin(futures::stream::poll_fn(move |waker| {
@@ -77,21 +80,30 @@ pub(in crate::api) fn many(
                     has_writes = true;
                     last_call = LastCall::for_appends(&context);
                 }
+                gets = if read.get.is_some() { gets.saturating_add(1) } else { 0 };
                 in_flight.push(answer(context.clone(), credentials.clone(), read));
                 progress = true;
             }
-            while left.is_none()
-                && bytes < MESSAGE_BYTES
-                && let Poll::Ready(Some(answer)) = in_flight.poll_next_unpin(waker)
-            {
-                let more = plain_len(&answer);
-                if bytes > 0 && bytes + more > MAX_ANSWER_BYTES {
-                    left = Some(answer);
-                } else {
-                    bytes += more;
-                    answers.push(answer);
+            let has_many_gets = gets.min(in_flight.len()) > table::FEW_KEYS;
+            let mut collect = || {
+                while left.is_none()
+                    && bytes < MESSAGE_BYTES
+                    && let Poll::Ready(Some(answer)) = in_flight.poll_next_unpin(waker)
+                {
+                    let more = plain_len(&answer);
+                    if bytes > 0 && bytes + more > MAX_ANSWER_BYTES {
+                        left = Some(answer);
+                    } else {
+                        bytes += more;
+                        answers.push(answer);
+                    }
+                    progress = true;
                 }
-                progress = true;
+            };
+            if has_many_gets {
+                runtime::DISK_WAITS.run(collect)
+            } else {
+                collect()
             }
             if left.is_some() || bytes >= MESSAGE_BYTES || !progress {
                 break;

@@ -40,7 +40,7 @@ use crate::{
 const SCAN_LIMIT: Duration = Duration::from_secs(5 * 60);
 
 /// Up to this many keys are looked up without moving the thread's other tasks, which costs more than they do.
-const FEW_KEYS: usize = 16;
+pub(super) const FEW_KEYS: usize = 8;
 
 pub(in crate::api) type Scan =
     Pin<Box<dyn Stream<Item = Result<ScanTableResponse, Status>> + Send>>;
@@ -115,7 +115,8 @@ pub(in crate::api) async fn get(
         }
         Ok(rows)
     };
-    let rows = if request.keys.len() <= FEW_KEYS { look_up() } else { runtime::in_place(look_up) }?;
+    let rows =
+        if request.keys.len() <= FEW_KEYS { look_up() } else { runtime::DISK_WAITS.run(look_up) }?;
     Ok(GetKeysResponse { header: Some(header(context, group, &view.provenance, Some(&log))), rows })
 }
 
@@ -166,7 +167,7 @@ impl Progress {
             bytes_left,
             keys_only: request.keys_only,
             reverse: request.reverse,
-            compacted_only: request.compacted_only,
+            compacted_only: request.compacted_only && request.from_offset.is_some(),
         })
     }
 
@@ -174,8 +175,12 @@ impl Progress {
         matches!(self.next, Next::End) || self.rows_left == 0 || self.bytes_left == 0
     }
 
-    /// The rows of the next message. There may be none before the end. Reads from the disk.
-    fn step(&mut self, state: &ReadView, log: &LogDescription) -> Result<Vec<wire::Row>, ApiError> {
+    /// The next message. `None`: this step has found no rows, but a later one may. Reads from the disk.
+    fn step(
+        &mut self,
+        state: &ReadView,
+        log: &LogDescription,
+    ) -> Result<Option<ScanTableResponse>, ApiError> {
         // The deletions of lower format levels count in a page, so a small limit must not make all pages tiny.
         let bytes = self.bytes_left.clamp(16 * 1024, MESSAGE_BYTES as u64) as usize;
         let most = (usize::try_from(self.rows_left).unwrap_or(usize::MAX), bytes);
@@ -203,6 +208,14 @@ impl Progress {
         });
         (self.next, self.rows_left) =
             (next.unwrap_or(Next::End), self.rows_left - rows.len() as u64);
+        if rows.is_empty() {
+            return Ok(None);
+        }
+        if self.compacted_only && !self.keys_only {
+            let rows = rows.iter().map(|row| (row.offset.0, row.timestamp.0, &row.record[..]));
+            let batch = Some(wire::RowBatch::of(rows));
+            return Ok(Some(ScanTableResponse { batch, ..Default::default() }));
+        }
         let mut rows = rows.into_iter().map(wire_row).collect::<Result<Vec<_>, _>>()?;
         if self.keys_only {
             for record in rows.iter_mut().filter_map(|row| row.record.as_mut()) {
@@ -210,7 +223,7 @@ impl Progress {
                 record.headers.clear();
             }
         }
-        Ok(rows)
+        Ok(Some(ScanTableResponse { rows, ..Default::default() }))
     }
 }
 
@@ -234,14 +247,15 @@ pub(in crate::api) async fn scan(
         check_serves_keys(&log)?;
     }
     let replica = context.replicas.get(group)?;
-    let rows = runtime::in_place(|| progress.step(&view.state, &log))?;
+    let rows = runtime::in_place(|| progress.step(&view.state, &log))?.unwrap_or_default();
     let mut header = header(&context, group, &view.provenance, Some(&log));
     if planted::is("scan_offset_from_later_index") {
         runtime::sleep(Duration::from_millis(20)).await;
         let later = replica.group().view()?.log(&log.name)?;
         header.next_offset = later.map_or(header.next_offset, |log| log.next_offset.0);
     }
-    let first = ScanTableResponse { header: Some(header.clone()), rows, reversed: request.reverse };
+    let first =
+        ScanTableResponse { header: Some(header.clone()), reversed: request.reverse, ..rows };
     let (sender, receiver) = mpsc::channel(AHEAD);
     runtime::spawn(async move {
         let rest = async {
@@ -256,9 +270,7 @@ pub(in crate::api) async fn scan(
                     return Ok(());
                 }
                 check_running(&context, &replica, &credentials, &request)?;
-                let rows = runtime::in_place(|| progress.step(&view.state, &log))?;
-                message =
-                    (!rows.is_empty()).then_some(ScanTableResponse { rows, ..Default::default() });
+                message = runtime::in_place(|| progress.step(&view.state, &log))?;
             }
         };
         let ended = tokio::select! {

@@ -24,7 +24,7 @@ pub(crate) use quorate_packing::kafka::Header;
 pub(crate) use self::{
     decode::decode,
     rules::Rules,
-    stored::stored_records,
+    stored::{StoredRecord, stored_records},
     verbatim::{has_zstd, write_verbatim},
     writer::{BatchWriter, Time},
 };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use quorate_client::table::Row;
+use quorate_client::table::RowBatch;
 
 use super::{
     batch::{self, AROUND_BATCH},
@@ -10,7 +10,7 @@ use super::{
     log::{Bounds, Log, refusal, signed},
 };
 use crate::{
-    codec::{BatchWriter, Time},
+    codec::{BatchWriter, StoredRecord, Time, stored_records},
     refusal::Refusal,
 };
 
@@ -148,7 +148,7 @@ async fn read_records(log: &Log, wanted: Wanted, shape: &mut Shape) -> Result<Ch
 
 /// Consecutive rows from the part of a table that its log no longer has.
 pub(super) struct Page {
-    pub rows: Vec<Row>,
+    batches: Vec<RowBatch>,
     /// Where the next page begins. The log's start, if there are no more rows below it.
     pub next: u64,
     pub bounds: Bounds,
@@ -157,15 +157,30 @@ pub(super) struct Page {
 
 impl Page {
     pub async fn read(log: &Log, from: u64, bytes: usize) -> Result<Self, Refusal> {
-        let scan = log.scan().from_offset(from).compacted_only().max_bytes(bytes.max(1) as u64);
-        let scanner = scan.open().await.map_err(refusal)?;
-        let bounds = Bounds::from(scanner.header());
-        let codec = compression::codec(log, scanner.header());
-        let mut rows = scanner.collect().await.map_err(refusal)?;
-        let next = rows.last().map_or(u64::MAX, |last| last.offset + 1).min(bounds.start).max(from);
-        rows.retain(|row| row.offset < next);
-        Ok(Self { rows, next, bounds, codec })
+        let scan = log.scan().max_bytes(bytes.max(1) as u64);
+        let (header, batches) = scan.compacted(from).await.map_err(refusal)?;
+        let bounds = Bounds::from(&header);
+        let last = batches.last().and_then(|batch| batch.offsets.last());
+        let next = last.map_or(bounds.start.max(from), |last| last + 1);
+        Ok(Self { batches, next, bounds, codec: compression::codec(log, &header) })
     }
+
+    pub fn rows(&self) -> impl Iterator<Item = Result<Row<'_>, Refusal>> {
+        self.batches.iter().flat_map(|batch| {
+            let mut records = stored_records(&batch.records).zip(&batch.timestamps_ms);
+            batch.offsets.iter().map(move |&offset| {
+                let (record, appended_ms) = records.next().ok_or_else(|| batch::lacks(offset))?;
+                let record = record?;
+                Ok(Row { offset, time: Time::of(record.timestamp_ms, *appended_ms), record })
+            })
+        })
+    }
+}
+
+pub(super) struct Row<'a> {
+    pub offset: u64,
+    pub time: Time,
+    record: StoredRecord<'a>,
 }
 
 /// Reads rows up to the log's start.
@@ -173,20 +188,21 @@ async fn read_rows(log: &Log, Wanted { from, limit }: Wanted) -> Result<Chunk, R
     let (mut out, mut next) = (Vec::new(), from);
     let mut has_records = false;
     let mut writer = BatchWriter::new(&mut out, signed(from));
-    let Page { bounds, codec, .. } = 'pages: loop {
+    let (bounds, codec) = 'pages: loop {
         // Rows are cheap to leave to the next request, but a page costs a call.
         let page = Page::read(log, next, (limit - limit / 8).saturating_sub(writer.len())).await?;
-        for row in &page.rows {
-            if has_records && writer.len() + most_bytes(row) > limit {
-                break 'pages page;
+        for row in page.rows() {
+            let row = row?;
+            if has_records && writer.len() + most_bytes(&row.record) > limit {
+                break 'pages (page.bounds, page.codec);
             }
-            write_row(&mut writer, row);
+            writer.push_stored(signed(row.offset), row.time, &row.record);
             writer.leader_epoch = log.partition.epochs.at(row.offset);
             (has_records, next) = (true, row.offset + 1);
         }
         next = page.next;
         if next >= page.bounds.start || writer.len() >= limit / 2 {
-            break page;
+            break (page.bounds, page.codec);
         }
     };
     writer.leader_epoch = log.partition.epochs.at(next.saturating_sub(1));
@@ -196,18 +212,10 @@ async fn read_rows(log: &Log, Wanted { from, limit }: Wanted) -> Result<Chunk, R
 }
 
 /// A row's size in Kafka's format, even if it begins a batch.
-fn most_bytes(row: &Row) -> usize {
-    let headers = row.headers.iter().map(|(name, value)| name.len() + value.len() + AROUND_HEADER);
-    AROUND_BATCH + AROUND_RECORD + row.key.len() + row.value.len() + headers.sum::<usize>()
-}
-
-fn write_row(writer: &mut BatchWriter<'_>, row: &Row) {
-    let headers = row.headers.iter().enumerate().map(|(index, (name, value))| {
-        (name.as_bytes(), row.null_headers.binary_search(&index).is_err().then_some(&value[..]))
-    });
-    let time = Time::of(row.record_timestamp_ms, row.timestamp_ms);
-    let value = (!row.deleted).then_some(&row.value[..]);
-    writer.push(signed(row.offset), time, Some(&row.key[..]), value, headers);
+fn most_bytes(record: &StoredRecord<'_>) -> usize {
+    let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers = record.headers().map(|(name, value)| name.len() + len(value) + AROUND_HEADER);
+    AROUND_BATCH + AROUND_RECORD + len(record.key) + len(record.value) + headers.sum::<usize>()
 }
 
 #[cfg(test)]

@@ -253,12 +253,11 @@ async fn search(
         // Rows have no index by time.
         if log.earliest(bounds).max(searched) < bounds.start {
             let page = Page::read(log, searched, MIB).await?;
-            let mut rows = page.rows.iter().map(|row| Found {
-                offset: row.offset,
-                time_ms: Time::of(row.record_timestamp_ms, row.timestamp_ms).ms(),
-            });
-            if let Some(found) = rows.find(|row| row.time_ms >= wanted_ms) {
-                return Ok(Some(found));
+            for row in page.rows() {
+                let row = row?;
+                if row.time.ms() >= wanted_ms {
+                    return Ok(Some(Found { offset: row.offset, time_ms: row.time.ms() }));
+                }
             }
             searched = page.next;
             bounds = page.bounds;
