@@ -22,6 +22,7 @@ use quorate_proto::v1::{
     CallRead, GetKeysRequest, ReadAnswer, ReadManyRequest, ReadManyResponse, ReadRequest,
     TaggedRead, read_answer::Result as Answer,
 };
+use quorate_state_machine::store::DiskWaits;
 use tonic::{Status, Streaming};
 
 use super::{MAX_ANSWER_BYTES, serve, table};
@@ -61,8 +62,6 @@ pub(in crate::api) fn many(
     let mut last_call = LastCall::for_reads(&context);
     let mut in_flight = FuturesUnordered::new();
     let mut has_writes = false;
-    // How many of the latest reads in a row were gets.
-    let mut gets: usize = 0;
     // An answer that did not fit into the last message.
     let mut left: Option<ReadAnswer> = None;
     Box::pin(futures::stream::poll_fn(move |waker| {
@@ -80,12 +79,11 @@ pub(in crate::api) fn many(
                     has_writes = true;
                     last_call = LastCall::for_appends(&context);
                 }
-                gets = if read.get.is_some() { gets.saturating_add(1) } else { 0 };
                 in_flight.push(answer(context.clone(), credentials.clone(), read));
                 progress = true;
             }
-            let has_many_gets = gets.min(in_flight.len()) > table::FEW_KEYS;
             let mut collect = || {
+                let waits = DiskWaits::count();
                 while left.is_none()
                     && bytes < MESSAGE_BYTES
                     && let Poll::Ready(Some(answer)) = in_flight.poll_next_unpin(waker)
@@ -98,12 +96,16 @@ pub(in crate::api) fn many(
                         answers.push(answer);
                     }
                     progress = true;
+                    if DiskWaits::count() > waits {
+                        return !in_flight.is_empty();
+                    }
                 }
+                false
             };
-            if has_many_gets {
-                runtime::DISK_WAITS.run(collect)
-            } else {
-                collect()
+            // After one read has missed the caches, the others probably will. They leave the shared thread together.
+            let was_interrupted = collect();
+            if was_interrupted {
+                runtime::DISK_WAITS.run(collect);
             }
             if left.is_some() || bytes >= MESSAGE_BYTES || !progress {
                 break;

@@ -40,7 +40,7 @@ use crate::{
 const SCAN_LIMIT: Duration = Duration::from_secs(5 * 60);
 
 /// Up to this many keys are looked up without moving the thread's other tasks, which costs more than they do.
-pub(super) const FEW_KEYS: usize = 8;
+const FEW_KEYS: usize = 16;
 
 pub(in crate::api) type Scan =
     Pin<Box<dyn Stream<Item = Result<ScanTableResponse, Status>> + Send>>;
