@@ -11,6 +11,7 @@ pub mod cluster;
 mod codec;
 pub mod groups;
 pub mod hints;
+pub mod kafka;
 pub mod lineage;
 mod packed;
 pub mod patterns;

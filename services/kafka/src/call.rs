@@ -3,9 +3,9 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use parking_lot::Mutex;
-use quorate_client::{Client, Level};
+use quorate_budget::Share;
+use quorate_client::{Client, Level, WhoAmIResponse};
 use quorate_kit::service::Service;
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
     brokers::{Brokers, Health},
@@ -13,7 +13,7 @@ use crate::{
     groups::Groups,
     metrics::Traffic,
     produce::Producers,
-    security::{Callers, Rights},
+    security::{Callers, Exclusive, Rights, Tenant},
     sites::Sites,
     topics::{Announced, Defaults, Topics, Upgrades},
     transactions::{self, Transactions},
@@ -33,6 +33,7 @@ pub(crate) struct Gateway {
     pub service: Service,
     pub traffic: Traffic,
     pub callers: Callers,
+    pub exclusive: Exclusive,
     pub brokers: Brokers,
     pub health: Health,
     pub topics: Topics,
@@ -70,6 +71,15 @@ pub(crate) struct Caller {
     pub administrator: bool,
     /// At most a few seconds old.
     pub rights: Rights,
+    pub tenant: Arc<Tenant>,
+}
+
+impl Caller {
+    /// Takes over what the cluster has just reported about this caller.
+    pub fn update(&self, who: WhoAmIResponse) {
+        self.tenant.update(who.quotas.as_ref());
+        self.rights.update(who.rules);
+    }
 }
 
 /// One request.
@@ -82,12 +92,12 @@ pub(crate) struct Call {
     pub peer: SocketAddr,
     /// What its connection remembers about transactions.
     pub connection: Arc<transactions::Connection>,
-    pub held: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
+    pub held: Arc<Mutex<Vec<Share>>>,
 }
 
 impl Call {
     /// Keeps a share of a memory budget until the answer has been sent, and all clones of the call are gone.
-    pub fn hold(&self, permit: OwnedSemaphorePermit) {
-        self.held.lock().push(permit);
+    pub fn hold(&self, share: Share) {
+        self.held.lock().push(share);
     }
 }

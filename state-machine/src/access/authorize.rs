@@ -27,6 +27,8 @@ pub(crate) struct Permission<'a> {
     any_since: Option<FormatLevel>,
     /// Nodes propose the command themselves, without a principal.
     by_nodes: bool,
+    /// It has the form of a step that publishes a decided commit ([`super::decided`]).
+    publishes: bool,
     /// The level from which the command may name the audit log. Reading may from [`FormatLevel::SEALS`] on.
     audit_log_since: Option<FormatLevel>,
 }
@@ -40,6 +42,7 @@ impl<'a> Permission<'a> {
             instead: None,
             any_since: None,
             by_nodes: false,
+            publishes: false,
             audit_log_since: None,
         }
     }
@@ -76,6 +79,11 @@ impl<'a> Permission<'a> {
         self.needs.into_iter().filter_map(|(_, log)| log).chain(self.progress)
     }
 
+    /// With `publishes`, the action `delegate` is sufficient too.
+    pub(crate) fn or_a_publisher(self, publishes: bool) -> Self {
+        Self { publishes, ..self }
+    }
+
     pub(crate) fn or_a_node(self) -> Self {
         Self { by_nodes: true, ..self }
     }
@@ -94,7 +102,7 @@ pub(crate) fn authorize<V: View>(
         return Ok(None);
     }
     let principal = command.principal();
-    let Permission { mut needs, progress, instead, any_since, by_nodes, audit_log_since } =
+    let Permission { mut needs, progress, instead, any_since, by_nodes, publishes, audit_log_since } =
         command.permission();
     let instead = instead.filter(|(_, level)| session.has(*level)).map(|(action, _)| action);
     let any_suffices = any_since.is_some_and(|level| session.has(level));
@@ -106,7 +114,9 @@ pub(crate) fn authorize<V: View>(
         action: *action,
         log: log.map(str::to_owned),
     };
+    let is_publisher = publishes && super::decided::is_publisher(session, principal)?;
     let forbidden = match principal {
+        _ if is_publisher => None,
         _ if planted::is("access_judged_by_the_edge") => None,
         None if by_nodes || !session.access()?.enforced => None,
         None => needs.first(),

@@ -6,6 +6,7 @@
 
 mod authorize;
 pub(crate) mod commands;
+pub(crate) mod decided;
 mod principal;
 mod rules;
 pub(crate) mod storage;

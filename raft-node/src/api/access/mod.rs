@@ -371,7 +371,10 @@ impl Access {
                 p.may(*action, *log) || request.instead().is_some_and(|action| p.may(action, *log))
             })
         };
-        let has_enough = request.any_suffices() && needs.iter().any(|need| may(&need));
+        let is_publisher =
+            request.publishes() && principal.is_some_and(|p| p.may(Action::Delegate, None));
+        let has_enough =
+            is_publisher || (request.any_suffices() && needs.iter().any(|need| may(&need)));
         match needs.iter().find(|need| !has_enough && !may(need)) {
             Some(need) => Err(not_allowed(name.as_str(), need)),
             None => Ok(Caller {
@@ -385,12 +388,17 @@ impl Access {
         }
     }
 
-    /// Charges a command to its principal's quota.
+    /// Charges a command to the quota of `payer`, which is what [`super::payer::of`] returned.
     ///
     /// # Errors
     /// This second's quota is used up.
-    pub(super) fn charge(&self, context: &Context, command: &Command) -> Result<(), ApiError> {
-        let Command::As { principal, command } = command else { return Ok(()) };
+    pub(super) fn charge(
+        &self,
+        context: &Context,
+        payer: &PrincipalName,
+        command: &Command,
+    ) -> Result<(), ApiError> {
+        let Command::As { command, .. } = command else { return Ok(()) };
         if !matches!(
             **command,
             Command::Append(_)
@@ -402,8 +410,25 @@ impl Access {
             return Ok(());
         }
         let table = self.table(context)?;
-        let quotas = table.principals.get(principal).map(|p| p.quotas).unwrap_or_default();
-        self.spent.charge(principal, quotas, command.plain_len(), self.clock.boot())
+        let quotas = table.principals.get(payer).map(|p| p.quotas).unwrap_or_default();
+        self.spent.charge(payer, quotas, command.plain_len(), self.clock.boot())
+    }
+
+    /// The name under which a principal's work counts in the node's budgets of memory.
+    pub(super) fn tenant(&self, _context: &Context, principal: &PrincipalName) -> Arc<str> {
+        principal.as_str().into()
+    }
+
+    /// The same for a call, which need not be authorized yet. Callers without a principal are one tenant.
+    pub(super) fn tenant_of(&self, context: &Context, credentials: &Credentials) -> Arc<str> {
+        let principal = self.table(context).ok().and_then(|table| {
+            if self.is_open(&table) {
+                return None;
+            }
+            let own = || credentials.principal(&table, &self.uses, self.clock.wall_ms()).ok();
+            credentials.acting_for().ok()?.or_else(own)
+        });
+        principal.map_or_else(Arc::default, |principal| self.tenant(context, &principal))
     }
 
     /// Whether a caller may view this log; for lists, which leave out the others.

@@ -24,6 +24,16 @@ pub trait Needs: Sync {
         false
     }
 
+    /// Whether it has the form of a step that publishes a decided commit, for which `delegate` is sufficient.
+    fn publishes(&self) -> bool {
+        false
+    }
+
+    /// The cursor that it creates, moves or deletes.
+    fn cursor(&self) -> Option<&str> {
+        None
+    }
+
     /// Whether it is recorded in the audit log.
     fn is_audited(&self) -> bool {
         false

@@ -15,7 +15,7 @@ use quorate_kit::{options::Global, sdk};
 use quorate_tls::{presented::Presented, trust::Accepted};
 use tokio::time::{self, Instant};
 
-use super::Rights;
+use super::{Rights, tenant::Tenants};
 use crate::{call::Caller, wire::Closed};
 
 /// Heartbeats and cached metadata don't reach the cluster, so credentials are checked this often.
@@ -76,7 +76,7 @@ impl Login {
             }
             let why = match self.caller.client.who_am_i().await {
                 Ok(who) if self.is_for(&who) => {
-                    self.caller.rights.update(who.rules);
+                    self.caller.update(who);
                     continue;
                 }
                 Ok(_) => "its permissions have changed, so it has to connect again".to_owned(),
@@ -97,12 +97,13 @@ pub(crate) fn is_refusal(error: &Error) -> bool {
 pub(crate) struct Callers {
     global: Global,
     known: Mutex<HashMap<Key, Arc<Login>>>,
+    tenants: Tenants,
     next_id: AtomicU64,
 }
 
 impl Callers {
     pub fn new(global: &Global) -> Self {
-        Self { global: global.clone(), known: Mutex::default(), next_id: AtomicU64::new(0) }
+        Self { global: global.clone(), known: Mutex::default(), tenants: Tenants::default(), next_id: AtomicU64::new(0) }
     }
 
     /// A client with the permissions of `principal`. Its calls are refused unless the gateway may `delegate`.
@@ -150,17 +151,18 @@ impl Callers {
         };
         let mut known = self.known.lock();
         if let Some(login) = known.get(&key).filter(is_valid).filter(|login| login.is_for(&who)) {
-            login.caller.rights.update(who.rules);
+            login.caller.update(who);
             return Ok(login.clone());
         }
         if known.len() >= MAX_KEPT {
             known.retain(|_, login| Arc::strong_count(login) > 1);
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let tenant = self.tenants.of(&who);
         let rights = Rights::default();
         rights.update(who.rules);
         let caller =
-            Caller { id, client, principal: who.name, administrator: who.administrator, rights };
+            Caller { id, client, principal: who.name, administrator: who.administrator, rights, tenant };
         let checked = Mutex::new((Instant::now(), None));
         let login = Arc::new(Login { caller: Arc::new(caller), checked });
         known.insert(key, login.clone());

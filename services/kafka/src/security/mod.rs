@@ -2,13 +2,17 @@
 //! checks the permissions.
 
 mod callers;
+mod exclusive;
 mod login;
 mod rights;
+mod tenant;
 mod tls;
 
 pub(crate) use self::{
     callers::{Callers, Certified, is_refusal},
+    exclusive::{Exclusive, Ownership, keep_exclusive_names},
     login::{Authenticated, authenticate},
     rights::{Action, Rights},
+    tenant::Tenant,
     tls::Tls,
 };

@@ -10,6 +10,7 @@ pub(crate) enum Action {
     View,
     Read,
     Append,
+    Own,
 }
 
 impl Action {
@@ -18,6 +19,7 @@ impl Action {
             Self::View => given == "read" || given == "view",
             Self::Read => given == "read",
             Self::Append => given == "append",
+            Self::Own => given == "own",
         };
         rule.actions.iter().any(allows)
     }
@@ -41,6 +43,12 @@ impl Rights {
 
     pub fn allow(&self, action: Action, log: &str) -> bool {
         self.any(|rule| action.is_allowed_by(rule) && patterns::matches(&rule.logs, log))
+    }
+
+    /// Whether the gateway may store a group or a transactional id for the caller. `view` changes nothing.
+    pub fn may_store(&self) -> bool {
+        let changes = [Action::Read, Action::Append, Action::Own];
+        !self.are_known() || self.any(|rule| changes.iter().any(|action| action.is_allowed_by(rule)))
     }
 
     /// Whether a rule allows the action on every log.
