@@ -182,6 +182,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Principal, 4, FormatLevel::KAFKA),   // with the action `delegate`
     (Form::Principal, 5, FormatLevel::SAFEGUARDS), // with a rule about a topic, or the action `view`
     (Form::Principal, 6, FormatLevel::SAFEGUARDS), // with revoked certificates, or a token's time of issue
+    (Form::Principal, 7, FormatLevel::SERVICE),    // with a sponsor, or the action `own`
     (Form::Access, 1, FormatLevel::ACCESS),
     (Form::Cursor, 1, FormatLevel::CURSORS),
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records

@@ -23,7 +23,7 @@ pub enum AccessCommand {
     /// List the principals and what they may do
     #[command(after_help = "Examples:\n  quorate access list\n  quorate access list --output json")]
     List,
-    /// Show a principal, with its tokens and revoked certificates
+    /// Show a principal, with its tokens, revoked certificates and sponsors
     #[command(after_help = "Example:\n  quorate access show billing")]
     Show {
         /// The principal's name
@@ -48,14 +48,17 @@ pub enum AccessCommand {
 #[command(after_help = "Examples:\n  \
     quorate access add billing --allow 'append,read:orders/*' --allow read:prices\n  \
     quorate access add shop --allow 'append,read:payments/#'\n  \
+    quorate access add shop --allow 'own:kafka:shop.*' --allow 'own:kafka-txn:shop.*'\n  \
     quorate access add monitoring --allow observe --allow 'view:*'\n  \
     quorate access add billing --only --allow read:prices\n  \
     quorate access add billing --bytes-per-s 10m --stored-bytes 50GiB\n\n\
     A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*' \
     (orders/*), a topic with all its partitions (payments/#), or '*' alone.\n\
     Actions on logs:     view read append fence trim create delete configure replicate\n\
+    On Kafka's groups (kafka:GROUP) and transactional ids (kafka-txn:ID):  own\n\
     On the whole cluster, without LOGS:  observe operate access delegate admin\n\
     view shows records, cursors and lag. read includes it, and also allows advancing cursors.\n\
+    own closes the groups or ids that it names to principals that lack it.\n\
     Anything that no rule allows is refused. The principal authenticates with a certificate \
     (quorate cert client) or a token (quorate access token).")]
 pub struct AddPrincipalArgs {
@@ -63,7 +66,7 @@ pub struct AddPrincipalArgs {
     pub name: String,
     /// A rule to grant; can be repeated
     #[arg(long = "allow", value_name = "RULE", value_parser = parse_rule)]
-    #[arg(required_unless_present_any = ["appends_per_s", "bytes_per_s", "stored_bytes"])]
+    #[arg(required_unless_present_any = ["appends_per_s", "bytes_per_s", "stored_bytes", "no_sponsor"])]
     pub rules: Vec<AccessRule>,
     /// Replace its existing rules
     #[arg(long, requires = "rules")]
@@ -74,9 +77,12 @@ pub struct AddPrincipalArgs {
     /// Limit its appended bytes per second on each node, such as 10m; 0 removes the limit
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     pub bytes_per_s: Option<u64>,
-    /// Limit the size of the logs that it creates, all together, such as 50GiB; 0 removes the limit
+    /// Limit the size of the logs that it and its dependants create, all together, such as 50GiB; 0 removes the limit
     #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes_or_zero)]
     pub stored_bytes: Option<u64>,
+    /// Stop charging the principal that created it; only for administrators
+    #[arg(long)]
+    pub no_sponsor: bool,
 }
 
 /// Issue a token and print it.
@@ -122,7 +128,7 @@ pub struct RevokeArgs {
     quorate access copy --from eu.toml --dry-run\n  \
     quorate access copy --from eu.toml\n  \
     quorate access copy --from eu.toml --principal billing --overwrite billing\n\n\
-    Copies rules, limits and the tokens' hashes, so that programs can use the same token at both \
+    Copies rules, limits, sponsors and the tokens' hashes, so that programs can use the same token at both \
     clusters. Repeat it to copy later changes and revocations. Whatever was revoked or changed at \
     this cluster is withheld and listed, and the exit code is then 4. This cluster's own \
     administrators and runners are never changed, except that revoked certificates are copied for \
@@ -155,10 +161,10 @@ pub struct CopyPrincipalsArgs {
 pub struct ExplainArgs {
     /// The principal's name
     pub name: String,
-    /// The action: view, read, append, fence, trim, create, delete, configure, replicate, observe,
-    /// operate, access, delegate or admin
+    /// The action: view, read, append, fence, trim, create, delete, configure, replicate, own,
+    /// observe, operate, access, delegate or admin
     pub action: String,
-    /// The log's name, for actions on logs
+    /// The log's name, for actions on logs. For own: kafka:GROUP or kafka-txn:ID
     pub log: Option<String>,
 }
 
@@ -199,6 +205,9 @@ fn parse_rule(text: &str) -> Result<AccessRule, String> {
     let logs = match logs {
         Some("") => return Err("a name or * has to follow the colon".to_owned()),
         Some(logs) => logs.to_owned(),
+        None if text == "own" => {
+            return Err("of what? Use own:kafka:GROUP or own:kafka-txn:ID".to_owned());
+        }
         None if everywhere() => "*".to_owned(),
         None => return Err(format!("on which logs? Use {text}:NAME, {text}:PREFIX/* or {text}:*")),
     };
@@ -227,6 +236,7 @@ mod tests {
         for (text, why) in [
             ("read", "read:PREFIX/*"),
             ("read,observe", "on which logs?"),
+            ("own", "own:kafka:GROUP"),
             ("orders/*", "is not an action"),
             ("", "is not an action"),
             ("read,:a", "is not an action"),

@@ -64,6 +64,28 @@ fn a_viewer_sees_records_and_lag_but_cannot_empty_a_queue() {
 }
 
 #[test]
+fn a_sponsor_and_an_exclusive_group_are_shown_and_explained() {
+    let cluster = Cluster::secured();
+    let token = cluster.path("token");
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    let add = "access add billing --allow access --allow own:kafka:b.* --stored-bytes 1MiB";
+    assert_eq!(cluster.ok(&words(add)), "billing may access:* own:kafka:b.*\n");
+    issue(&cluster, &token);
+    let output = with_token(&cluster, &token, &words("access add app --allow own:kafka:b.eu"));
+    assert!(output.status.success(), "{output:?}");
+    refused(&cluster, &token, &words("access add app --allow own:kafka:other"));
+    assert_eq!(cluster.ok(&words("access explain app own kafka:b.eu")), "yes: own:kafka:b.eu\n");
+
+    let shown = cluster.ok(&words("access show app"));
+    assert!(shown.contains("also charged to billing, stored 0 B of 1"), "{shown}");
+    assert_eq!(cluster.json(&words("access show app"))["charged_to"][0], "billing");
+    let free = words("access add app --no-sponsor");
+    assert!(refused(&cluster, &token, &free).contains("can't change the sponsor of app"));
+    cluster.ok(&free);
+    assert!(cluster.json(&words("access show app"))["sponsor"].is_null());
+}
+
+#[test]
 fn from_certificates_to_principals_to_tokens_to_revocation() {
     let mut cluster = Cluster::secured();
     let token = cluster.path("token");

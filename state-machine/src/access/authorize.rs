@@ -1,6 +1,6 @@
 //! The permission check that precedes every command.
 
-use super::{AUDIT_KEPT_MS, AUDIT_LOG, Action};
+use super::{AUDIT_KEPT_MS, AUDIT_LOG, Action, Grant, NamedLog};
 use crate::{
     apply::Session,
     codec::owned,
@@ -29,6 +29,8 @@ pub(crate) struct Permission<'a> {
     by_nodes: bool,
     /// It has the form of a step that publishes a decided commit ([`super::decided`]).
     publishes: bool,
+    /// A link selects its logs, so the names decide even if a rule is about a topic.
+    by_link: bool,
     /// The level from which the command may name the audit log. Reading may from [`FormatLevel::SEALS`] on.
     audit_log_since: Option<FormatLevel>,
 }
@@ -43,6 +45,7 @@ impl<'a> Permission<'a> {
             any_since: None,
             by_nodes: false,
             publishes: false,
+            by_link: false,
             audit_log_since: None,
         }
     }
@@ -84,6 +87,11 @@ impl<'a> Permission<'a> {
         Self { publishes, ..self }
     }
 
+    /// For a mirror's steps. A log that is in the way of a copy must not get the whole step refused.
+    pub(crate) fn selected_by_a_link(self) -> Self {
+        Self { by_link: true, ..self }
+    }
+
     pub(crate) fn or_a_node(self) -> Self {
         Self { by_nodes: true, ..self }
     }
@@ -102,36 +110,40 @@ pub(crate) fn authorize<V: View>(
         return Ok(None);
     }
     let principal = command.principal();
-    let Permission { mut needs, progress, instead, any_since, by_nodes, publishes, audit_log_since } =
-        command.permission();
+    let Permission {
+        mut needs,
+        progress,
+        instead,
+        any_since,
+        by_nodes,
+        publishes,
+        by_link,
+        audit_log_since,
+    } = command.permission();
     let instead = instead.filter(|(_, level)| session.has(*level)).map(|(action, _)| action);
     let any_suffices = any_since.is_some_and(|level| session.has(level));
     let action = if session.has(FormatLevel::MIRRORS) { Action::Append } else { Action::Read };
     needs.extend(progress.into_iter().map(|log| (action, Some(log))));
     assert!(!needs.is_empty(), "every command needs a permission");
-    let refused = |(action, log): &Need<'_>| Refused::NotAllowed {
-        principal: principal.map(str::to_owned),
-        action: *action,
-        log: log.map(str::to_owned),
-    };
     let is_publisher = publishes && super::decided::is_publisher(session, principal)?;
     let forbidden = match principal {
         _ if is_publisher => None,
         _ if planted::is("access_judged_by_the_edge") => None,
         None if by_nodes || !session.access()?.enforced => None,
-        None => needs.first(),
+        None => Some(not_allowed(None, needs[0])),
         Some(name) => {
-            let principal = session.principal(name)?;
-            let may = |action, log| principal.is_some_and(|p| p.may(action, log));
-            let has_enough = any_suffices && needs.iter().any(|(action, log)| may(*action, *log));
-            let lacking = needs.iter().find(|(action, log)| {
-                !may(*action, *log) && !instead.is_some_and(|action| may(action, *log))
-            });
-            lacking.filter(|_| !has_enough)
+            let mut first_refusal = None;
+            let mut has_any = false;
+            for need in &needs {
+                let refusal = check_need(session, name, *need, instead, by_link)?;
+                has_any |= refusal.is_none();
+                first_refusal = first_refusal.or(refusal);
+            }
+            first_refusal.filter(|_| !(any_suffices && has_any))
         }
     };
-    if let Some(need) = forbidden {
-        return Ok(Some(refused(need)));
+    if forbidden.is_some() {
+        return Ok(forbidden);
     }
     // Cursors change no record, and are how the audit log is shipped elsewhere.
     let may_name_audit_log = |action| {
@@ -144,6 +156,38 @@ pub(crate) fn authorize<V: View>(
         log: owned(AUDIT_LOG),
         why: "it can be read, and trimmed after 90 days",
     }))
+}
+
+fn not_allowed(principal: Option<&str>, (action, log): Need<'_>) -> Refused {
+    Refused::NotAllowed {
+        principal: principal.map(str::to_owned),
+        action,
+        log: log.map(str::to_owned),
+    }
+}
+
+/// Why the principal lacks one permission.
+fn check_need<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    (action, log): Need<'_>,
+    instead: Option<Action>,
+    by_link: bool,
+) -> Result<Option<Refused>, ViewError> {
+    let grant = session.principal(name)?.map_or(Grant::No, |principal| {
+        let other = instead.map_or(Grant::No, |action| principal.grant(action, log));
+        principal.grant(action, log).max(other)
+    });
+    Ok(match (grant, log) {
+        (Grant::No, _) => Some(not_allowed(Some(name), (action, log))),
+        (Grant::IfPartition, Some(log)) if !by_link && session.has(NamedLog::SINCE) => {
+            let is_covered = session.named_log(log)?.is_covered_for(name);
+            let refused =
+                || Refused::NoPartition { principal: name.to_owned(), action, log: log.to_owned() };
+            (!is_covered).then(refused)
+        }
+        _ => None,
+    })
 }
 
 /// Why a trim to `before` is refused, if it concerns records that have to be kept.

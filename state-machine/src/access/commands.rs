@@ -1,13 +1,18 @@
 //! The command that changes the table of principals.
 
+use std::{collections::BTreeMap, ops::ControlFlow};
+
 use bytes::Bytes;
 
-use super::{AUDIT_LOG, Action, Permission, Principal, PrincipalName, read_name};
+use super::{
+    AUDIT_LOG, Accounts, Action, Permission, Principal, PrincipalName, Violation, read_name,
+};
 use crate::{
     append,
     apply::{Applied, Context, Done, Session},
     codec::{Input, Malformed, Output, owned, put_option, put_text},
     command::{AppendPart, Command, CreateLog, Kinds, PartView, Replicated, answer},
+    keys,
     level::FormatLevel,
     limits::MAX_PRINCIPALS,
     outcome::{Appended, Refused},
@@ -25,6 +30,8 @@ const SET_ACCESS_REPLICATE: u8 = 32;
 const SET_ACCESS_DELEGATE: u8 = 42;
 /// [`SET_ACCESS_DELEGATE`], with rules about topics, the action `view`, revoked certificates and tokens' times of issue.
 const SET_ACCESS_SAFEGUARDS: u8 = 62;
+/// [`SET_ACCESS_SAFEGUARDS`], with sponsors and the action `own`.
+const SET_ACCESS_SERVICE: u8 = 73;
 
 /// A change of the table of principals.
 ///
@@ -61,11 +68,14 @@ impl AccessChange {
         (SET_ACCESS_REPLICATE, FormatLevel::MIRRORS),
         (SET_ACCESS_DELEGATE, FormatLevel::KAFKA),
         (SET_ACCESS_SAFEGUARDS, FormatLevel::SAFEGUARDS),
+        (SET_ACCESS_SERVICE, FormatLevel::SERVICE),
     ];
 
     fn kind(&self) -> u8 {
         let mut principals = self.changes.iter().filter_map(|(_, new)| new.as_ref());
-        if principals.clone().any(Principal::needs_safeguards) {
+        if principals.clone().any(Principal::needs_service) {
+            SET_ACCESS_SERVICE
+        } else if principals.clone().any(Principal::needs_safeguards) {
             SET_ACCESS_SAFEGUARDS
         } else if principals.clone().any(|new| new.names(Action::Delegate)) {
             SET_ACCESS_DELEGATE
@@ -178,6 +188,10 @@ impl<'a> AccessView<'a> {
         if limited.is_some() && change.enforced != meta.enforced {
             return refuse(only_administrators());
         }
+        let covers = match session.has(FormatLevel::SERVICE) {
+            true => Principal::covers,
+            false => Principal::covers_names,
+        };
         for (at, (name, new)) in change.changes.iter().enumerate() {
             if change.changes[..at].iter().any(|(earlier, _)| earlier == name) {
                 return refuse(Refused::Undecodable(format!("principal {name} appears twice")));
@@ -186,7 +200,7 @@ impl<'a> AccessView<'a> {
             // A principal can grant only permissions that it holds, and can't edit a principal that has more.
             let covered = |p: &Option<Principal>| {
                 by.is_none()
-                    || p.as_ref().is_none_or(|p| granter.as_ref().is_some_and(|g| g.covers(p)))
+                    || p.as_ref().is_none_or(|p| granter.as_ref().is_some_and(|g| covers(g, p)))
             };
             let exceeds = |granter: &Principal| {
                 granter.limit_exceeded_by(old.as_ref(), new.as_ref()).is_some()
@@ -220,13 +234,23 @@ impl<'a> AccessView<'a> {
             change.revision.is_none_or(|revision| revision >= meta.revision),
             "a copy of the table never goes back to an earlier revision"
         );
+        let is_copy = change.revision.is_some() && by.is_none();
+        let mut rows = change.changes.clone();
+        if session.has(FormatLevel::SERVICE) && !is_copy {
+            let table = session.all_principals()?;
+            rows = match Accounts::of(&table).settle(|name| table.get(name), by, rows) {
+                Ok(rows) => rows,
+                Err(Violation::NeedsAdministrator(_)) => return refuse(only_administrators()),
+                Err(Violation::Invalid(why)) => return refuse(Refused::Undecodable(why)),
+            };
+        }
         meta.enforced = change.enforced;
         if meta.node_secret == [0; 32] {
             meta.node_secret = change.node_secret;
         }
         meta.revision = change.revision.unwrap_or(AccessRevision(context.at.index.0));
-        for (name, new) in &change.changes {
-            session.set_principal(name.as_str(), new.clone());
+        for (name, new) in rows {
+            session.set_principal(name.as_str(), new);
         }
         session.set_access(meta);
         let audited = match audit {
@@ -234,6 +258,31 @@ impl<'a> AccessView<'a> {
             None => Vec::new(),
         };
         Ok(Done::accepted(None, (meta.revision, audited)))
+    }
+}
+
+impl<V: View> Session<'_, V> {
+    /// The whole table, with this session's changes.
+    fn all_principals(&self) -> Result<BTreeMap<PrincipalName, Principal>, ViewError> {
+        let from = keys::principal("");
+        let to = keys::after_principals();
+        let mut rows = BTreeMap::new();
+        self.view.scan(&from, &to, &mut |key, row| {
+            rows.insert(key[from.len()..].to_vec(), Some(Bytes::copy_from_slice(row)));
+            ControlFlow::Continue(())
+        })?;
+        let changed = self.rows.range(from.clone()..to);
+        rows.extend(changed.map(|(key, row)| (key[from.len()..].to_vec(), row.clone())));
+        let mut table = BTreeMap::new();
+        // The empty name is that of the row about the table.
+        for (name, row) in rows.into_iter().filter(|(name, _)| !name.is_empty()) {
+            let Some(row) = row else { continue };
+            let name = str::from_utf8(&name).ok().and_then(|name| PrincipalName::new(name).ok());
+            let name = name.ok_or_else(|| ViewError::corrupt("a principal's row", "no name"))?;
+            let principal = Principal::decode(&row);
+            table.insert(name, principal.map_err(ViewError::damaged("a principal's row"))?);
+        }
+        Ok(table)
     }
 }
 

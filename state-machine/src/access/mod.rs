@@ -7,8 +7,10 @@
 mod authorize;
 pub(crate) mod commands;
 pub(crate) mod decided;
+mod partitions;
 mod principal;
 mod rules;
+mod sponsors;
 pub(crate) mod storage;
 
 #[cfg(test)]
@@ -19,8 +21,11 @@ pub(crate) use self::{
     principal::read_name,
 };
 pub use self::{
+    decided::OWNER_ATTRIBUTE,
+    partitions::{Grant, NamedLog},
     principal::{AccessMeta, Principal, PrincipalName, Quotas, RevokedCertificate, Token},
     rules::{Action, Actions, Logs, NoLogs, Rule},
+    sponsors::{Accounts, PrincipalRow, Violation},
 };
 
 /// The log that each change of principals or links is recorded in. Only such changes append to it,

@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
-use super::rules::{Action, Actions, Logs, Rule, SEPARATORS};
+use super::{
+    Grant,
+    rules::{Action, Actions, Logs, Rule, SEPARATORS},
+};
 use crate::{
     codec::{Input, Malformed, put_text},
+    level::FormatLevel,
     limits::{
         MAX_REVOKED_CERTIFICATES, MAX_RULES, MAX_TOKENS, check_log_name, check_principal_name,
     },
@@ -62,8 +66,21 @@ pub struct Quotas {
     pub appends_per_s: Option<u64>,
     /// Bytes appended a second, at each node.
     pub bytes_per_s: Option<u64>,
-    /// Bytes of the batches in the logs that it created, in each group.
+    /// Bytes of the batches in the logs that it and its dependants created.
     pub stored_bytes: Option<u64>,
+}
+
+impl Quotas {
+    /// The lower one of each limit.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        let lower = |one: Option<u64>, other: Option<u64>| one.into_iter().chain(other).min();
+        Self {
+            appends_per_s: lower(self.appends_per_s, other.appends_per_s),
+            bytes_per_s: lower(self.bytes_per_s, other.bytes_per_s),
+            stored_bytes: lower(self.stored_bytes, other.stored_bytes),
+        }
+    }
 }
 
 /// An identity with its permissions.
@@ -77,6 +94,8 @@ pub struct Principal {
     pub quotas: Quotas,
     /// Certificates that name it, and are refused.
     pub revoked_certificates: Vec<RevokedCertificate>,
+    /// The principal that is charged for it too ([`super::Accounts`]).
+    pub sponsor: Option<PrincipalName>,
 }
 
 /// Number of both rows' form ([`crate::level`]).
@@ -96,6 +115,9 @@ const FORM_SAFEGUARDS: u8 = 5;
 
 /// Like [`FORM_SAFEGUARDS`], with the tokens' times of issue and revoked certificates.
 const FORM_CREDENTIALS: u8 = 6;
+
+/// Like [`FORM_CREDENTIALS`], with a sponsor or the action `own`.
+const FORM_SERVICE: u8 = 7;
 
 /// The row about the table as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -144,7 +166,7 @@ impl AccessMeta {
 }
 
 impl Principal {
-    /// Whether a rule allows it. `log`: `None` for what concerns no single log.
+    /// Whether a rule allows it, by the log's name alone. `log`: `None` for what concerns no single log.
     #[must_use]
     pub fn may(&self, action: Action, log: Option<&str>) -> bool {
         let allows = |log| self.rules.iter().any(|rule| rule.allows(action, log));
@@ -153,9 +175,34 @@ impl Principal {
         allows(log) && (first.is_none() || allows(first))
     }
 
-    /// Whether it holds every permission of `other`, and so may grant them.
+    /// Like [`Self::may`], but also shows whether the answer depends on what the log is.
+    #[must_use]
+    pub fn grant(&self, action: Action, log: Option<&str>) -> Grant {
+        if !self.may(action, log) {
+            return Grant::No;
+        }
+        let Some(topic) = log.and_then(topic::of_partition) else { return Grant::Yes };
+        let is_about_topic = |rule: &Rule| matches!(&rule.logs, Logs::Topic(of) if **of == *topic);
+        match self.rules.iter().any(|rule| !is_about_topic(rule) && rule.allows(action, log)) {
+            true => Grant::Yes,
+            false => Grant::IfPartition,
+        }
+    }
+
+    /// Whether it holds every permission of `other`, and so may grant them. A rule about `T/7` allows more than
+    /// one about `T/#`, because that log need not be a partition.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
+        let is_unconditional = |theirs: &Rule| {
+            let Logs::Named(log) = &theirs.logs else { return true };
+            theirs.actions.iter().all(|action| self.grant(action, Some(log)) != Grant::IfPartition)
+        };
+        self.covers_names(other) && other.rules.iter().all(is_unconditional)
+    }
+
+    /// Like [`Self::covers`], for the format levels at which rules go by names alone.
+    #[must_use]
+    pub fn covers_names(&self, other: &Self) -> bool {
         self.is_administrator()
             || other
                 .rules
@@ -237,11 +284,18 @@ impl Principal {
             && self.quotas == Quotas::default()
     }
 
-    /// The same without times of issue and revoked certificates, which only group 0 needs.
+    /// Its row in another group than group 0, which has this level. Apply needs neither times of issue, revoked
+    /// certificates nor the action `own`, so those keep no group that lags in its level from getting the row.
     #[must_use]
-    pub fn without_credential_history(mut self) -> Self {
+    pub fn copy_for(mut self, level: FormatLevel) -> Self {
         self.tokens.iter_mut().for_each(|token| token.issued = None);
-        Self { revoked_certificates: Vec::new(), ..self }
+        for rule in &mut self.rules {
+            rule.actions = rule.actions.iter().filter(|action| *action != Action::Own).collect();
+        }
+        self.rules.retain(|rule| rule.actions != Actions::default());
+        self.revoked_certificates.clear();
+        self.sponsor = self.sponsor.filter(|_| level >= FormatLevel::SERVICE);
+        self
     }
 
     fn has_credential_history(&self) -> bool {
@@ -249,13 +303,25 @@ impl Principal {
             || self.tokens.iter().any(|token| token.issued.is_some())
     }
 
-    /// Whether it needs [`FormatLevel::SAFEGUARDS`](crate::level::FormatLevel::SAFEGUARDS).
+    /// Whether it needs [`FormatLevel::SAFEGUARDS`].
     pub(super) fn needs_safeguards(&self) -> bool {
         self.names_a_topic() || self.names(Action::View) || self.has_credential_history()
     }
 
+    /// Whether it needs [`FormatLevel::SERVICE`].
+    pub(super) fn needs_service(&self) -> bool {
+        self.sponsor.is_some() || self.names(Action::Own)
+    }
+
+    fn sponsor_name(&self) -> &str {
+        self.sponsor.as_ref().map_or("", PrincipalName::as_str)
+    }
+
     /// The form that it requires, if the first two don't suffice.
     fn later_form(&self) -> Option<u8> {
+        if self.needs_service() {
+            return Some(FORM_SERVICE);
+        }
         if self.has_credential_history() {
             return Some(FORM_CREDENTIALS);
         }
@@ -272,12 +338,14 @@ impl Principal {
             Logs::Named(name) | Logs::Below(name) | Logs::Topic(name) => 4 + name.len(),
         };
         let quotas = [self.quotas.appends_per_s, self.quotas.bytes_per_s];
+        let form = self.later_form();
         3 + self.rules.iter().map(rule).sum::<usize>()
             + 40 * self.tokens.len()
             + quotas.into_iter().map(crate::codec::option_len).sum::<usize>()
             + if self.quotas.stored_bytes.is_some() { 8 } else { 0 }
-            + usize::from(self.later_form().is_some())
-            + if self.has_credential_history() { self.credential_history_len() } else { 0 }
+            + usize::from(form.is_some())
+            + if form >= Some(FORM_CREDENTIALS) { self.credential_history_len() } else { 0 }
+            + if form >= Some(FORM_SERVICE) { 1 + self.sponsor_name().len() } else { 0 }
     }
 
     fn credential_history_len(&self) -> usize {
@@ -306,7 +374,7 @@ impl Principal {
             out.extend_from_slice(&token.hash);
             out.extend_from_slice(&token.expires.0.to_le_bytes());
         }
-        if form == FORM_CREDENTIALS {
+        if form >= FORM_CREDENTIALS {
             for token in &self.tokens {
                 crate::codec::put_option(out, token.issued.map(|at| at.0));
             }
@@ -315,6 +383,9 @@ impl Principal {
                 out.extend_from_slice(&certificate.digest);
                 out.extend_from_slice(&certificate.expires.0.to_le_bytes());
             }
+        }
+        if form >= FORM_SERVICE {
+            put_text(out, self.sponsor_name());
         }
         crate::codec::put_option(out, self.quotas.appends_per_s);
         crate::codec::put_option(out, self.quotas.bytes_per_s);
@@ -329,7 +400,7 @@ impl Principal {
     /// Reads a principal and leaves `input` after it.
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let form = match input.u8()? {
-            known @ FORM..=FORM_CREDENTIALS => known,
+            known @ FORM..=FORM_SERVICE => known,
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let mut this = Self::default();
@@ -356,7 +427,7 @@ impl Principal {
             let (hash, expires) = (input.array()?, TimestampMs(input.u64()?));
             this.tokens.push(Token { hash, expires, issued: None });
         }
-        if form == FORM_CREDENTIALS {
+        if form >= FORM_CREDENTIALS {
             for token in &mut this.tokens {
                 token.issued = input.option()?.map(TimestampMs);
             }
@@ -365,6 +436,11 @@ impl Principal {
                 let expires = TimestampMs(input.u64()?);
                 this.revoked_certificates.push(RevokedCertificate { digest, expires });
             }
+        }
+        if form >= FORM_SERVICE {
+            let name = Some(input.text()?).filter(|name| !name.is_empty());
+            let sponsor = name.map(PrincipalName::new).transpose();
+            this.sponsor = sponsor.map_err(|_| Malformed("no valid name of a principal"))?;
         }
         this.quotas.appends_per_s = input.option()?;
         this.quotas.bytes_per_s = input.option()?;

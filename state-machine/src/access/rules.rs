@@ -52,6 +52,8 @@ actions! {
     Configure = 6, "configure", true;
     /// Export logs, write their copies, and change which site writes them.
     Replicate = 11, "replicate", true;
+    /// Use a Kafka group or a transactional id, which is then closed to principals without this action on it.
+    Own = 14, "own", true;
     /// See the cluster's status.
     Observe = 7, "observe", false;
     /// Change members, leaders and levels; take snapshots.
@@ -105,8 +107,8 @@ pub enum Logs {
     /// `PREFIX*`: the prefix ends with a separator, so that rules for `orders/*` say nothing about
     /// `orders-archive`.
     Below(Box<str>),
-    /// `TOPIC/#`: the log of this name, and the names of its further partitions. A rule goes by names
-    /// alone, because it also allows creating those logs.
+    /// `TOPIC/#`: the log of this name, and the names of its further partitions. See [`super::Grant`] for
+    /// other logs with such names.
     Topic(Box<str>),
 }
 

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{limits::MAX_TOKENS, types::TimestampMs};
+use crate::{level::FormatLevel, limits::MAX_TOKENS, types::TimestampMs};
 
 fn principal(rules: &[(&[Action], &str)]) -> Principal {
     let rules = rules.iter().map(|(actions, logs)| Rule {
@@ -109,8 +109,22 @@ fn only_a_principal_with_all_partitions_may_select_or_grant_a_topic() {
         assert_eq!(reader(held).may(Action::Read, Some("t/#")), suffices, "{held}");
         assert_eq!(reader(held).covers(&reader("t/#")), suffices, "{held}");
     }
-    assert!(reader("t/#").covers(&reader("t t/3")));
+    assert!(reader("t/#").covers_names(&reader("t t/3")) && reader("t/#").covers(&reader("t")));
+    assert!(!reader("t/#").covers(&reader("t/3")), "that log need not be a partition");
+    assert!(reader("t/# t/3").covers(&reader("t/3")));
     assert!(!reader("t/#").covers(&reader("t/*")) && !reader("t/#").covers(&reader("t/3/#")));
+}
+
+#[test]
+fn a_group_below_level_15_gets_a_row_that_it_can_store() {
+    use Action::{Own, Read};
+    let sponsor = PrincipalName::new("team").ok();
+    let original =
+        Principal { sponsor, ..principal(&[(&[Own], "kafka:a"), (&[Read, Own], "kafka:b")]) };
+    let plain = principal(&[(&[Read], "kafka:b")]);
+    assert!(original.needs_service() && !plain.needs_service());
+    assert_eq!(original.clone().copy_for(FormatLevel::SAFEGUARDS), plain);
+    assert_eq!(original.clone().copy_for(FormatLevel::SERVICE).sponsor, original.sponsor);
 }
 
 fn logs() -> impl Strategy<Value = Logs> {
@@ -126,12 +140,13 @@ proptest! {
 
     #[test]
     fn a_row_reads_back_and_damage_is_no_panic(
-        rules in prop::collection::vec((0..1_u16 << 14, logs()), 0..9),
+        rules in prop::collection::vec((0..1_u16 << 15, logs()), 0..9),
         expires in prop::collection::vec(any::<u64>(), 0..=MAX_TOKENS),
         issued in any::<Option<u64>>(),
         revoked in prop::collection::vec(any::<([u8; 8], u64)>(), 0..3),
         quota in any::<Option<u64>>(),
         stored_bytes in any::<Option<u64>>(),
+        sponsor in prop::option::of("[a-z]{1,9}"),
         at in any::<prop::sample::Index>(),
         bits in 1..=u8::MAX,
     ) {
@@ -143,8 +158,10 @@ proptest! {
             tokens: expires.into_iter().map(token).collect(),
             quotas: Quotas { appends_per_s: quota, bytes_per_s: None, stored_bytes },
             revoked_certificates: revoked.into_iter().map(certificate).collect(),
+            sponsor: sponsor.map(|name| PrincipalName::new(&name).unwrap()),
         };
-        let has_history = principal.clone().without_credential_history() != principal;
+        let has_history = principal.tokens.iter().any(|token| token.issued.is_some())
+            || !principal.revoked_certificates.is_empty();
         prop_assert!(!has_history || principal.needs_safeguards());
         let mut row = Vec::new();
         principal.encode_to(&mut row);

@@ -40,6 +40,7 @@ fn principal() -> impl Strategy<Value = Principal> {
             rules: rules.chain([rule(&[of_cluster], "*")]).collect(),
             tokens: Vec::new(),
             revoked_certificates: Vec::new(),
+            sponsor: None,
             quotas: Quotas { appends_per_s, bytes_per_s, stored_bytes },
         }
     })

@@ -81,7 +81,19 @@ async fn list(access: &Access, output: Output) -> Result<(), Failure> {
 async fn show(access: &Access, name: &str, output: Output) -> Result<(), Failure> {
     let table = access.ask(async |admin| admin.access(Some(name)).await).await?;
     let principal = table.principals.first().ok_or_else(|| unknown(name))?;
-    output.answer(&text::document(principal), || text::details(principal, units::now_ms()))
+    let mut sponsors: Vec<Principal> = Vec::new();
+    // The table may change between the calls, and so seem to have a cycle.
+    while let Some(next) = sponsors.last().unwrap_or(principal).sponsor.clone()
+        && sponsors.iter().all(|sponsor| sponsor.name != next)
+        && let Some(sponsor) =
+            access.ask(async |admin| admin.access(Some(&next)).await).await?.principals.pop()
+    {
+        sponsors.push(sponsor);
+    }
+    let mut document = text::document(principal);
+    document["charged_to"] = sponsors.iter().map(|sponsor| sponsor.name.as_str()).collect();
+    let text = || text::details(principal, units::now_ms()) + &text::sponsors(&sponsors);
+    output.answer(&document, text)
 }
 
 /// The failure for a name that no principal has.
@@ -93,7 +105,7 @@ fn unknown(name: &str) -> Failure {
 /// Adds what `rule` allows. There is one rule for the same logs, with its actions in the order of the
 /// cluster.
 fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
-    const ORDER: [&str; 14] = [
+    const ORDER: [&str; 15] = [
         "view",
         "read",
         "append",
@@ -103,6 +115,7 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
         "delete",
         "configure",
         "replicate",
+        "own",
         "observe",
         "operate",
         "access",
@@ -139,8 +152,13 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
         }
         // Here 0 is what takes the limit away.
         new.stored_bytes = args.stored_bytes.or(new.stored_bytes);
+        if args.no_sponsor {
+            new.sponsor = Some(String::new());
+        }
         let limit = args.appends_per_s.or(args.bytes_per_s).or(args.stored_bytes);
-        let may_restrict = old.is_some() && (args.only || limit.is_some());
+        // Others lose what `own` names.
+        let excludes = args.rules.iter().flat_map(|rule| &rule.actions).any(|it| it == "own");
+        let may_restrict = excludes || (old.is_some() && (args.only || limit.is_some()));
         Ok(if may_restrict { Change::Set(new) } else { Change::Extend(new) })
     };
     let changed = access.change(&args.name, edit).await?;
@@ -152,7 +170,10 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
         Some(_) => {}
     }
     let what = || format!("{} may {}\n", args.name, text::rules(&changed.principal.rules));
-    finish_grant(&changed, text::document(&changed.principal), what, output)
+    let mut document = text::document(&changed.principal);
+    // The cluster decides the sponsor, so the request doesn't show it.
+    document.as_object_mut().expect("it has fields").remove("sponsor");
+    finish_grant(&changed, document, what, output)
 }
 
 async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit, Failure> {

@@ -34,6 +34,7 @@ pub fn document(principal: &Principal) -> Value {
         "bytes_per_s": principal.bytes_per_s,
         "stored_bytes": principal.stored_bytes,
         "stored_bytes_now": principal.stored_bytes_now,
+        "sponsor": principal.sponsor,
     })
 }
 
@@ -85,13 +86,28 @@ pub fn details(principal: &Principal, now_ms: u64) -> String {
     let stored = units::bytes(principal.stored_bytes_now);
     match principal.stored_bytes {
         Some(limit) => {
-            text +=
-                &format!("  stored {stored} of {} in the logs it created\n", units::bytes(limit));
+            let limit = units::bytes(limit);
+            text += &format!("  stored {stored} of {limit} in the logs it is charged for\n");
         }
         None if principal.stored_bytes_now > 0 => {
-            text += &format!("  stored {stored} in the logs it created\n");
+            text += &format!("  stored {stored} in the logs it is charged for\n");
         }
         None => {}
     }
     text
+}
+
+/// A line for each of a principal's sponsors, with the limits that it adds.
+pub fn sponsors(sponsors: &[Principal]) -> String {
+    let line = |sponsor: &Principal| {
+        let stored = units::bytes(sponsor.stored_bytes_now);
+        let limits = [
+            sponsor.appends_per_s.map(|limit| format!(", {} appends/s", units::grouped(limit))),
+            sponsor.bytes_per_s.map(|limit| format!(", {} bytes/s", units::grouped(limit))),
+            sponsor.stored_bytes.map(|it| format!(", stored {stored} of {}", units::bytes(it))),
+        ];
+        let limits: String = limits.into_iter().flatten().collect();
+        format!("  also charged to {}{limits}\n", sponsor.name)
+    };
+    sponsors.iter().map(line).collect()
 }

@@ -29,6 +29,7 @@ fn described(principal: &Principal) -> Value {
         "appends_per_s": principal.quotas.appends_per_s,
         "bytes_per_s": principal.quotas.bytes_per_s,
         "stored_bytes": principal.quotas.stored_bytes,
+        "sponsor": principal.sponsor,
     })
 }
 

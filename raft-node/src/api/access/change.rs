@@ -8,7 +8,7 @@ use quorate_proto::{
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
-    access::{Action, Principal, PrincipalName, Quotas, Token},
+    access::{Action, Principal, PrincipalName, PrincipalRow, Quotas, Token, Violation},
     command::AccessChange,
     level::FormatLevel,
     limits::{MAX_RULES, MAX_TOKENS},
@@ -51,6 +51,7 @@ fn principal(wire: &wire::Principal) -> Result<(PrincipalName, Principal), ApiEr
             return Err(ApiError::invalid(message).limited_by(what, most as u64));
         }
     }
+    let sponsor = wire.sponsor.as_deref().filter(|name| !name.is_empty());
     let principal = Principal {
         rules: wire.rules.iter().map(rule).collect::<Result<_, _>>()?,
         tokens: wire.tokens.iter().map(token).collect::<Result<_, _>>()?,
@@ -60,6 +61,7 @@ fn principal(wire: &wire::Principal) -> Result<(PrincipalName, Principal), ApiEr
             stored_bytes: wire.stored_bytes.filter(|limit| *limit > 0),
         },
         revoked_certificates: Vec::new(),
+        sponsor: sponsor.map(PrincipalName::new).transpose()?,
     };
     Ok((name, principal))
 }
@@ -95,6 +97,12 @@ fn check_giver(
                 "{other} is in auth.administrators, so only an administrator can change it"
             ));
         }
+        let sponsor = table.principals.get(other).and_then(|old| old.sponsor.as_ref());
+        if new.as_ref().is_some_and(|new| !new.is_removed() && new.sponsor.as_ref() != sponsor) {
+            return refuse(format!(
+                "{name} is no administrator, so it can't change the sponsor of {other}"
+            ));
+        }
         if let Some(limit) = giver.limit_exceeded_by(table.principals.get(other), new.as_ref()) {
             return refuse(match new {
                 Some(_) => format!(
@@ -108,6 +116,28 @@ fn check_giver(
         }
     }
     Ok(())
+}
+
+/// Gives `changes` the sponsors that apply will decide for `rows`, or explains why it would refuse them.
+fn with_sponsors(
+    table: &Table,
+    caller: &Caller,
+    rows: &[PrincipalRow],
+    mut changes: Vec<PrincipalRow>,
+) -> Result<Vec<PrincipalRow>, ApiError> {
+    let find = |name: &PrincipalName| table.principals.get(name);
+    let settled = table.accounts.settle(find, caller.name(), rows.to_vec());
+    let settled = settled.map_err(|violation| match violation {
+        Violation::NeedsAdministrator(why) => ApiError::of(ErrorKind::NotAllowed, why),
+        Violation::Invalid(why) => ApiError::invalid(why),
+    })?;
+    for ((name, new), (settled_name, settled)) in changes.iter_mut().zip(settled) {
+        assert_eq!(*name, settled_name, "the rows begin with those of the changes");
+        if let Some((new, settled)) = new.as_mut().zip(settled) {
+            new.sponsor = settled.sponsor;
+        }
+    }
+    Ok(changes)
 }
 
 /// Later copies trust the origins in the audit log, so only an administrator may state one.
@@ -139,6 +169,7 @@ fn only_adds_tokens(
             let is_kept = |token: &Token| token.expires <= now || new.tokens.contains(token);
             old.rules == new.rules
                 && old.quotas == new.quotas
+                && old.sponsor == new.sponsor
                 && old.tokens.iter().all(is_kept)
                 && new.tokens.iter().any(|token| !old.tokens.contains(token))
         })
@@ -190,10 +221,13 @@ impl Admin {
         let table = context.access.table(context)?;
         let set = request.set.iter().map(|wire| {
             let (name, mut new) = principal(wire)?;
+            // Programs of earlier releases don't know these fields, and must not take them away.
+            let old = table.principals.get(&name);
             if wire.stored_bytes.is_none() {
-                // Programs of earlier releases don't know this limit, and must not take it away.
-                let old = table.principals.get(&name);
                 new.quotas.stored_bytes = old.and_then(|old| old.quotas.stored_bytes);
+            }
+            if wire.sponsor.is_none() {
+                new.sponsor = old.and_then(|old| old.sponsor.clone());
             }
             Ok((name, Some(new)))
         });
@@ -223,6 +257,14 @@ impl Admin {
                 }
             }
         }
+        // The other groups get the table without these, as long as they lack the level.
+        let has_sponsors = new().any(|new| new.sponsor.is_some());
+        for (is_used, what) in [(names(Action::Own), "the action own"), (has_sponsors, "a sponsor")]
+        {
+            if is_used {
+                levels::needs(context, GroupId(0), FormatLevel::SERVICE, what).await?;
+            }
+        }
         if changes.is_empty() && !certificates_revoked && request.enforced.is_none() {
             return Err(ApiError::invalid("the request changes nothing"));
         }
@@ -243,6 +285,10 @@ impl Admin {
         let now_ms = context.access.clock.wall_ms();
         let rows = revocation::rows(&table, &changes, &revocations, group.state().level(), now_ms)?;
         check_giver((&table, configured), &caller, &rows, enforced)?;
+        let changes = match group.state().level() >= FormatLevel::SERVICE {
+            true => with_sponsors(&table, &caller, &rows, changes)?,
+            false => changes,
+        };
         revocation::check_caller_remains(&table, &caller, &revocations)?;
         let origin = request.origin.as_ref();
         origin.map_or(Ok(()), |origin| check_origin(&table, &caller, origin))?;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
-    access::{Action, Logs, Principal, PrincipalName, Rule},
+    access::{AccessMeta, Action, Logs, Principal, PrincipalName, PrincipalRow, Rule},
     command::{AccessChange, Command},
     level::FormatLevel,
     store::ReadView,
@@ -32,6 +32,7 @@ const PROOF_WITHIN: Duration = Duration::from_secs(2);
 /// the first table.
 pub async fn copy_to(context: Arc<Context>, group: Group, proposer: Proposer) {
     let id = group.id;
+    let mut sponsors_checked = AccessRevision(0);
     while !context.stop.is_cancelled() {
         if id == GroupId(0) && !lacks_first_table(&context) {
             return;
@@ -39,7 +40,11 @@ pub async fn copy_to(context: Arc<Context>, group: Group, proposer: Proposer) {
         if group.role() == Role::Leader && group.state().level() >= FormatLevel::ACCESS {
             let change = match id {
                 GroupId(0) => first_table(&context),
-                _ => next_copy(context.replicas.first().group(), &group),
+                _ => {
+                    let first = context.replicas.first().group();
+                    next_copy(first, &group)
+                        .or_else(|| missing_sponsors(first, &group, &mut sponsors_checked))
+                }
             };
             if let Some(change) = change {
                 propose(&context, id, &proposer, change).await;
@@ -97,20 +102,65 @@ fn first_table(context: &Context) -> Option<AccessChange> {
 
 type Rows = BTreeMap<PrincipalName, Principal>;
 
+/// The table of `group`, with its rows as a group of this level gets them.
+fn read(group: &Group, level: FormatLevel) -> Option<(AccessMeta, Rows)> {
+    let view: ReadView = group.view().ok()?;
+    let (meta, principals) = view.principals().ok()?;
+    Some((meta, principals.into_iter().map(|(name, row)| (name, row.copy_for(level))).collect()))
+}
+
+/// The `present` rows that need another sponsor. Nothing else changes, because an earlier leader may have copied a
+/// part of the next revision, with revocations.
+fn other_sponsors(wanted: &Rows, present: Rows) -> impl Iterator<Item = PrincipalRow> {
+    present.into_iter().filter_map(|(name, row)| {
+        let sponsor = wanted.get(&name)?.sponsor.clone();
+        (sponsor != row.sponsor).then_some((name, Some(Principal { sponsor, ..row })))
+    })
+}
+
+/// The next part of the sponsors that were left out of a group's table while its level was too low for them.
+/// `checked` is the last revision of which none was missing.
+fn missing_sponsors(
+    first: &Group,
+    group: &Group,
+    checked: &mut AccessRevision,
+) -> Option<AccessChange> {
+    let level = group.state().level();
+    let revision = group.state().access_revision();
+    if level < FormatLevel::SERVICE
+        || revision == *checked
+        || revision != first.state().access_revision()
+    {
+        return None;
+    }
+    let (original, wanted) = read(first, level)?;
+    let (copy, present) = read(group, level)?;
+    if original.revision != copy.revision {
+        return None;
+    }
+    let changes: Vec<_> = other_sponsors(&wanted, present).take(AT_A_TIME).collect();
+    if changes.is_empty() {
+        *checked = copy.revision;
+        return None;
+    }
+    Some(AccessChange {
+        expected: copy.revision,
+        revision: Some(copy.revision),
+        enforced: copy.enforced,
+        node_secret: original.node_secret,
+        changes,
+        audit: None,
+    })
+}
+
 /// The next part of what a group lacks of group 0's table, as far as this node has applied it.
 fn next_copy(first: &Group, group: &Group) -> Option<AccessChange> {
     if group.state().access_revision() >= first.state().access_revision() {
         return None;
     }
-    let read = |group: &Group| {
-        let view: ReadView = group.view().ok()?;
-        let (meta, principals) = view.principals().ok()?;
-        // The rest of a row needs no new format level, so a group that lags in that still gets it.
-        let rows =
-            principals.into_iter().map(|(name, row)| (name, row.without_credential_history()));
-        Some((meta, rows.collect::<Rows>()))
-    };
-    let ((original, wanted), (copy, present)) = (read(first)?, read(group)?);
+    let level = group.state().level();
+    let (original, wanted) = read(first, level)?;
+    let (copy, present) = read(group, level)?;
     if original.revision <= copy.revision {
         return None;
     }
@@ -148,5 +198,22 @@ pub async fn maintain(context: Arc<Context>) {
         // Until the first proof, every call that needs a permission is refused.
         let pause = if proven.is_some() { every } else { CHECK_EVERY };
         let _ = runtime::timeout(pause, context.stop.cancelled()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adding_sponsors_to_a_copy_undoes_no_revocation() {
+        let name = |name| PrincipalName::new(name).unwrap();
+        let rule = Rule { actions: [Action::Append].into_iter().collect(), logs: Logs::All };
+        let sponsored = Principal { sponsor: Some(name("team")), ..Principal::default() };
+        let original = Principal { rules: vec![rule], ..sponsored.clone() };
+        let wanted = ["cut", "gone", "same"].map(|it| (name(it), original.clone())).into();
+        let present = [(name("cut"), Principal::default()), (name("same"), original)].into();
+        let changes: Vec<_> = other_sponsors(&wanted, present).collect();
+        assert_eq!(changes, [(name("cut"), Some(sponsored))]);
     }
 }

@@ -11,6 +11,7 @@
 //! - `needs`: the permissions that a request needs; `refusals`: what a caller without them is told.
 //! - `table`: the principals of the cluster, as this node has applied them.
 //! - `outdated`: gets the latest rules before they refuse a call, or are shown.
+//! - `partitions`: the logs that a rule about a topic covers; `exclusive`: the names that `own` reserves.
 //! - `quota`: how much a principal appends.
 //! - `copy`: copies changes from group 0 to the other groups.
 //! - `ports`: which ports are open to everyone.
@@ -23,9 +24,12 @@ mod certificates;
 mod change;
 mod copy;
 mod credentials;
+mod exclusive;
 pub mod grant;
 mod needs;
 mod outdated;
+mod partitions;
+mod payer;
 mod ports;
 mod quota;
 mod refusals;
@@ -47,9 +51,10 @@ use std::{
 use parking_lot::RwLock;
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{
-    access::{Action, Principal, PrincipalName},
+    access::{Action, Grant, NamedLog, Principal, PrincipalName},
     command::{self, Command},
     outcome::Accepted,
+    types::GroupId,
 };
 use quorate_tls::line::Progress;
 use quorate_tls::presented::CertificateId;
@@ -64,6 +69,7 @@ pub use self::{
 };
 pub(super) use self::{needs::needs, outdated::GroupRules};
 use self::{
+    partitions::Partitions,
     quota::Spent,
     refusals::{check_delegate, not_allowed},
     table::Table,
@@ -94,6 +100,7 @@ pub struct Access {
     table_replaced: Notify,
     /// Until when the table was proven to be the cluster's, microseconds since boot; 0: never.
     proven_us: AtomicU64,
+    partitions: Partitions,
     spent: Spent,
     uses: Uses,
     /// What `--grant-admin` has asked for. Its token can read here while the change waits for a majority.
@@ -183,6 +190,7 @@ impl Access {
             table: RwLock::default(),
             table_replaced: Notify::new(),
             proven_us: AtomicU64::new(0),
+            partitions: Partitions::default(),
             spent: Spent::default(),
             uses: Uses::default(),
             granted: OnceLock::new(),
@@ -279,7 +287,7 @@ impl Access {
         credentials: &Credentials,
         request: &dyn Needs,
     ) -> Result<Caller, ApiError> {
-        let caller = self.caller(context, credentials, request);
+        let caller = self.caller(context, credentials, request, &mut None);
         caller.map(|caller| caller.arriving_with(credentials)).inspect_err(|error| {
             let why = match error.0.kind() {
                 ErrorKind::NotAuthenticated => "not_authenticated",
@@ -290,11 +298,13 @@ impl Access {
         })
     }
 
+    /// Sets `doubted` to a group whose replica may give another answer once it has caught up.
     fn caller(
         &self,
         context: &Context,
         credentials: &Credentials,
         request: &dyn Needs,
+        doubted: &mut Option<GroupId>,
     ) -> Result<Caller, ApiError> {
         if let Some(readers) = self.salvage.get() {
             return readers.caller(credentials, request.only_reads());
@@ -366,29 +376,60 @@ impl Access {
                 ),
             ));
         }
-        let may = |(action, log): &&Need<'_>| {
-            principal.is_some_and(|p| {
-                p.may(*action, *log) || request.instead().is_some_and(|action| p.may(action, *log))
-            })
-        };
-        let is_publisher =
-            request.publishes() && principal.is_some_and(|p| p.may(Action::Delegate, None));
-        let has_enough =
-            is_publisher || (request.any_suffices() && needs.iter().any(|need| may(&need)));
-        match needs.iter().find(|need| !has_enough && !may(need)) {
-            Some(need) => Err(not_allowed(name.as_str(), need)),
-            None => Ok(Caller {
-                principal: Some(name),
-                shown: None,
-                token: credentials.token(),
-                certificate: None,
-                relayed: None,
-                line: None,
-            }),
+        let is_delegate = || principal.is_some_and(|p| p.may(Action::Delegate, None));
+        if !(request.publishes() && is_delegate()) {
+            let mut first_refusal = None;
+            let mut has_any = false;
+            for need in &needs {
+                let grant = |action| principal.map_or(Grant::No, |p| p.grant(action, need.1));
+                let grant = grant(need.0).max(request.instead().map_or(Grant::No, grant));
+                let checked = self.check_need(context, &name, need, grant, doubted);
+                has_any |= checked.is_ok();
+                first_refusal = first_refusal.or(checked.err());
+            }
+            if let Some(refusal) = first_refusal.filter(|_| !(has_any && request.any_suffices())) {
+                return Err(refusal);
+            }
         }
+        // A gateway checks this itself for the clients that it works for.
+        if let Some(cursor) = request.cursor()
+            && !(is_delegate() && credentials.acting_for()?.is_none())
+        {
+            table.exclusive.check_cursor(&name, principal, cursor)?;
+        }
+        Ok(Caller {
+            principal: Some(name),
+            token: credentials.token(),
+            ..Caller::unrestricted(None)
+        })
     }
 
-    /// Charges a command to the quota of `payer`, which is what [`super::payer::of`] returned.
+    /// Checks one permission, for which the principal's rules give `grant`.
+    fn check_need(
+        &self,
+        context: &Context,
+        name: &PrincipalName,
+        need: &Need<'_>,
+        grant: Grant,
+        doubted: &mut Option<GroupId>,
+    ) -> Result<(), ApiError> {
+        let (action, log) = match (grant, *need) {
+            (Grant::No, _) => return Err(not_allowed(name.as_str(), need)),
+            // These are frequent and are never answered without apply, which checks the log.
+            (_, (Action::Append | Action::Replicate, _)) => return Ok(()),
+            (Grant::IfPartition, (action, Some(log))) => (action, log),
+            _ => return Ok(()),
+        };
+        let Some(found) = self.partitions.find(context, log)? else { return Ok(()) };
+        let is_covered = found.log.is_covered_for(name.as_str());
+        // A read waits until the replica is fresh enough, and may find a log then. Apply checks a write again.
+        if !is_covered || (found.log == NamedLog::Absent && action == Action::View) {
+            *doubted = Some(found.group);
+        }
+        if is_covered { Ok(()) } else { Err(partitions::refusal(name, action, log)) }
+    }
+
+    /// Charges a command to the quotas of `payer`, which is what [`Self::payer`] returned, and of its sponsors.
     ///
     /// # Errors
     /// This second's quota is used up.
@@ -410,13 +451,16 @@ impl Access {
             return Ok(());
         }
         let table = self.table(context)?;
-        let quotas = table.principals.get(payer).map(|p| p.quotas).unwrap_or_default();
-        self.spent.charge(payer, quotas, command.plain_len(), self.clock.boot())
+        let payers = table.accounts.payers(payer.as_str());
+        self.spent.charge(payers, command.plain_len(), self.clock.boot())
     }
 
-    /// The name under which a principal's work counts in the node's budgets of memory.
-    pub(super) fn tenant(&self, _context: &Context, principal: &PrincipalName) -> Arc<str> {
-        principal.as_str().into()
+    /// The name under which a principal's work counts in the node's budgets of memory: that of its last sponsor.
+    pub(super) fn tenant(&self, context: &Context, principal: &PrincipalName) -> Arc<str> {
+        // Without a table, authorizing the call fails and reports why.
+        let table = self.table(context).ok();
+        let last = table.as_ref().and_then(|it| it.accounts.payers(principal.as_str()).last());
+        last.map_or(principal, |(payer, _)| payer).as_str().into()
     }
 
     /// The same for a call, which need not be authorized yet. Callers without a principal are one tenant.
@@ -451,6 +495,10 @@ impl Access {
     ) -> Result<bool, ApiError> {
         let Some(name) = &caller.principal else { return Ok(true) };
         let table = self.table(context)?;
-        Ok(table.principals.get(name).is_some_and(|p| p.may(action, log)))
+        let grant = table.principals.get(name).map_or(Grant::No, |p| p.grant(action, log));
+        match (grant, log) {
+            (Grant::IfPartition, Some(log)) => self.partitions.is_covered(context, name, log),
+            _ => Ok(grant == Grant::Yes),
+        }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Callers don't retry `NOT_AUTHENTICATED` or `NOT_ALLOWED`. So a node sends them only if its rules
 //! include every change that was acknowledged before the call. Calls that are allowed never wait,
-//! except for those that show the rules: administrators decide from them what to revoke or copy.
+//! except for those that show the rules, from which administrators decide what to revoke or copy,
+//! and for reads of a partition that this node doesn't have yet.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +32,13 @@ impl Access {
     ) -> Result<Caller, ApiError> {
         // Taken first, because the token may arrive right after the refusal.
         let revision = context.replicas.first().group().state().access_revision();
-        let refusal = match self.caller(context, credentials, request) {
+        let mut doubted = None;
+        let mut caller = self.caller(context, credentials, request, &mut doubted);
+        if let Some(group) = doubted {
+            Box::pin(catch_up_with_logs(context, group, deadline)).await?;
+            caller = self.caller(context, credentials, request, &mut None);
+        }
+        let refusal = match caller {
             Ok(caller) => return Ok(caller.arriving_with(credentials)),
             Err(refusal) => refusal,
         };
@@ -93,16 +100,9 @@ impl Access {
     /// Waits until this node has applied all changes of the rules that were acknowledged so far.
     /// False if that takes too long.
     async fn apply_latest(&self, context: &Context, deadline: Deadline) -> bool {
-        let reader = &context.replicas.first().reader;
-        let asked = reader.freshness().now();
-        let applied = async {
-            match reader.freshness().proof(asked, ProofWait::UntilDeadline).await {
-                Ok(proof) => reader.group().wait_applied(proof.index).await,
-                Err(_) => false,
-            }
-        };
-        let limit = CATCH_UP_WITHIN.min(deadline.left());
-        let is_applied = runtime::timeout(limit, applied).await.unwrap_or(false);
+        let first = context.replicas.first();
+        let asked = first.reader.freshness().now();
+        let is_applied = apply_latest(first, CATCH_UP_WITHIN.min(deadline.left())).await;
         if is_applied {
             self.record_proof(asked);
         }
@@ -129,6 +129,36 @@ impl Access {
             ),
         ))
     }
+}
+
+/// Waits until a replica has applied all that was acknowledged so far. False if that takes longer than `limit`.
+async fn apply_latest(replica: &Replica, limit: Duration) -> bool {
+    let reader = &replica.reader;
+    let asked = reader.freshness().now();
+    let applied = async {
+        match reader.freshness().proof(asked, ProofWait::UntilDeadline).await {
+            Ok(proof) => reader.group().wait_applied(proof.index).await,
+            Err(_) => false,
+        }
+    };
+    runtime::timeout(limit, applied).await.unwrap_or(false)
+}
+
+/// Gets a group's latest logs, which decide what a rule about a topic covers.
+async fn catch_up_with_logs(
+    context: &Context,
+    group: GroupId,
+    deadline: Deadline,
+) -> Result<(), ApiError> {
+    let replica = context.replicas.get(group)?;
+    if apply_latest(&replica, CATCH_UP_WITHIN.min(deadline.left())).await {
+        return Ok(());
+    }
+    let why = format!(
+        "this node can't check whether the log is a partition, because it is catching up or \
+         group {group} has no leader. Try again, or ask another node"
+    );
+    Err(ApiError::of(ErrorKind::Unavailable, why))
 }
 
 /// The state of a group's copy of the rules when a write is submitted. Apply authorizes the write

@@ -5,7 +5,7 @@
 
 use quorate_proto::admin::v1 as wire;
 use quorate_state_machine::{
-    access::{Principal, PrincipalName, RevokedCertificate},
+    access::{Principal, PrincipalName, PrincipalRow as Row, RevokedCertificate},
     level::FormatLevel,
     limits::MAX_REVOKED_CERTIFICATES,
     types::TimestampMs,
@@ -19,9 +19,6 @@ const KEPT_AFTER_EXPIRY_MS: u64 = 7 * 86_400_000;
 
 /// Most revocations in one request, which has one audit record.
 const MAX_AT_A_TIME: usize = 256;
-
-/// A principal's new row; `None` removes it.
-type Row = (PrincipalName, Option<Principal>);
 
 /// A certificate that a request revokes.
 pub(super) struct Revocation {

@@ -1,13 +1,16 @@
 //! The RPCs that show principals. All but `WhoAmI` are linearizable.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_proto::{admin::v1 as wire, v1::ErrorKind};
-use quorate_state_machine::access::{Action, Logs, Principal, PrincipalName, Rule, Token};
+use quorate_state_machine::{
+    access::{Action, Grant, Logs, NamedLog, Principal, PrincipalName, Rule, Token},
+    level::FormatLevel,
+};
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError},
-    Caller, revocation,
+    Caller, Table, exclusive, revocation,
 };
 use crate::api::{context::Context, relay::Errand};
 
@@ -27,6 +30,9 @@ pub(super) fn rule(rule: &wire::Rule) -> Result<Rule, ApiError> {
             return Err(ApiError::invalid(format!(
                 "{action} concerns the whole cluster, so it needs a rule about all logs (\"*\")"
             )));
+        }
+        if action == Action::Own {
+            exclusive::check_rule(&logs)?;
         }
         actions.push(action);
     }
@@ -56,6 +62,18 @@ fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principa
         bytes_per_s: principal.quotas.bytes_per_s,
         stored_bytes: principal.quotas.stored_bytes,
         stored_bytes_now: 0,
+        sponsor: principal.sponsor.as_ref().map(ToString::to_string),
+    }
+}
+
+fn caller_quotas(table: &Table, name: &PrincipalName) -> wire::CallerQuotas {
+    let limits = table.accounts.limits(name.as_str());
+    let last_sponsor = table.accounts.payers(name.as_str()).skip(1).last();
+    wire::CallerQuotas {
+        appends_per_s: limits.appends_per_s,
+        bytes_per_s: limits.bytes_per_s,
+        stored_bytes: limits.stored_bytes,
+        charged_to: last_sponsor.map(|(name, _)| name.to_string()).unwrap_or_default(),
     }
 }
 
@@ -119,6 +137,18 @@ impl Admin {
             }
         };
         let wanted = |name: &str| request.name.is_empty() || request.name == name;
+        let views = groups.iter().map(|group| group.view()).collect::<Result<Vec<_>, _>>()?;
+        let mut stored_here = BTreeMap::<&PrincipalName, u64>::new();
+        for owner in table.principals.keys() {
+            // The logs of a removed principal still have it as their owner.
+            let sponsors = table.accounts.payers(owner.as_str()).skip(1).map(|(payer, _)| payer);
+            let payers = sponsors.chain([owner]).filter(|payer| wanted(payer.as_str()));
+            for payer in payers {
+                for view in &views {
+                    *stored_here.entry(payer).or_default() += view.stored_by(owner)?;
+                }
+            }
+        }
         let found = table.principals.iter().filter(|(name, _)| wanted(name.as_str()));
         let principals = found.map(|(name, principal)| {
             let stored_at = |other: &wire::GetAccessResponse| {
@@ -127,13 +157,11 @@ impl Admin {
                     .binary_search_by(|listed| listed.name.as_str().cmp(name.as_str()));
                 at.map_or(0, |at| other.principals[at].stored_bytes_now)
             };
-            let mut stored = others.iter().map(stored_at).sum();
-            for group in &groups {
-                stored += group.view()?.stored_by(name)?;
-            }
-            Ok(wire::Principal { stored_bytes_now: stored, ..wire_principal(name, principal) })
+            let elsewhere: u64 = others.iter().map(stored_at).sum();
+            let stored_bytes_now = elsewhere + stored_here.get(name).copied().unwrap_or_default();
+            wire::Principal { stored_bytes_now, ..wire_principal(name, principal) }
         });
-        let mut principals = principals.collect::<Result<Vec<_>, ApiError>>()?;
+        let mut principals: Vec<_> = principals.collect();
         principals.sort_by(|a, b| a.name.cmp(&b.name));
         let configured = self.context.access.settings.administrators.iter();
         Ok(wire::GetAccessResponse {
@@ -142,6 +170,7 @@ impl Admin {
             principals,
             caller: caller.name().unwrap_or_default().to_owned(),
             administrators: configured.map(ToString::to_string).collect(),
+            allows_sponsors: self.first_level() >= FormatLevel::SERVICE,
         })
     }
 
@@ -172,7 +201,13 @@ impl Admin {
         let name = caller.principal.as_ref().or(caller.shown.as_ref());
         let principal = caller.principal.as_ref().and_then(|name| table.principals.get(name));
         let rules = principal.iter().flat_map(|principal| &principal.rules).map(wire_rule);
+        let quotas = caller.principal.as_ref().map(|name| caller_quotas(&table, name));
+        let may = |action| principal.is_none_or(|principal| principal.may(action, None));
+        let sees_exclusive = table.enforced && (may(Action::Observe) || may(Action::Delegate));
+        let patterns = if sees_exclusive { table.exclusive.patterns() } else { Vec::new() };
         Ok(wire::WhoAmIResponse {
+            quotas: Some(quotas.unwrap_or_default()),
+            exclusive: Some(wire::ExclusiveNames { patterns }),
             rules: Some(wire::CallerRules { rules: rules.collect() }),
             links: crate::api::sites::roles(&self.context, principal)?,
             name: name.map(ToString::to_string).unwrap_or_default(),
@@ -183,6 +218,7 @@ impl Admin {
 
     pub(in crate::api) async fn explain_access(
         &self,
+        caller: Caller,
         request: wire::ExplainAccessRequest,
         deadline: Deadline,
     ) -> Result<wire::ExplainAccessResponse, ApiError> {
@@ -209,9 +245,38 @@ impl Admin {
         };
         let rule =
             principal.rules.iter().find(allows).or_else(|| principal.rules.iter().find(in_part));
-        Ok(wire::ExplainAccessResponse {
-            allowed: principal.may(action, log),
-            rule: rule.map(wire_rule),
-        })
+        let allowed = match principal.grant(action, log) {
+            Grant::IfPartition => self.is_covered(&caller, &name, &request, deadline).await?,
+            grant => grant == Grant::Yes,
+        };
+        Ok(wire::ExplainAccessResponse { allowed, rule: rule.filter(|_| allowed).map(wire_rule) })
+    }
+
+    /// Whether the principal's rule about a topic covers the log in the request. Only a node with the log's group knows.
+    async fn is_covered(
+        &self,
+        caller: &Caller,
+        name: &PrincipalName,
+        request: &wire::ExplainAccessRequest,
+        deadline: Deadline,
+    ) -> Result<bool, ApiError> {
+        let context = &*self.context;
+        let (_, group) = context.locate(&request.log)?;
+        let can_ask = caller.relayed.is_none() && self.first_level() >= NamedLog::SINCE;
+        if context.replicas.get(group).is_ok() || !can_ask {
+            return context.access.partitions.is_covered(context, name, &request.log);
+        }
+        let ask = |channel, request| async move {
+            wire::admin_service_client::AdminServiceClient::new(channel)
+                .explain_access(request)
+                .await
+        };
+        let (_, others) = Errand::new(context, caller, deadline).gather(request, ask).await?;
+        Ok(others.iter().all(|answer| answer.allowed))
+    }
+
+    /// The format level of group 0.
+    fn first_level(&self) -> FormatLevel {
+        self.context.replicas.first().group().state().level()
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::atomic::AtomicU64};
 
 use quorate_state_machine::{
-    access::{Principal, PrincipalName},
+    access::{Accounts, Principal, PrincipalName},
     store::ReadView,
     types::AccessRevision,
     view::ViewError,
@@ -12,7 +12,7 @@ use quorate_tls::presented::CertificateId;
 use sha2::{Digest, Sha256};
 use tonic::metadata::AsciiMetadataValue;
 
-use super::{revocation, uses::Lifetime};
+use super::{exclusive::Exclusive, revocation, uses::Lifetime};
 
 /// A token without a time of issue counts as short-lived if it has less than this left.
 const SHORT_LIVED_MS: u64 = 2 * 86_400_000;
@@ -34,6 +34,8 @@ pub(super) struct Table {
     /// Calls without a principal are refused.
     pub enforced: bool,
     pub principals: HashMap<PrincipalName, Principal>,
+    pub accounts: Accounts,
+    pub exclusive: Exclusive,
     /// Hash of the secret that nodes present.
     pub node_token: Option<[u8; 32]>,
     /// The secret that this node presents to others.
@@ -69,6 +71,8 @@ impl Table {
             this.has_revocations |= !principal.revoked_certificates.is_empty();
             this.principals.insert(name, principal);
         }
+        this.accounts = Accounts::of(&this.principals);
+        this.exclusive = Exclusive::of(this.principals.values());
         Ok(this)
     }
 

@@ -1,17 +1,17 @@
-//! Makes storage quotas count across groups.
+//! Makes storage quotas count across groups, and across a principal's dependants.
 //!
 //! Each node measures its replicas. With placement, a leader also sends its group's figures to the
-//! nodes that lack the group. Each leader then tells its own group what the others store, and apply
-//! enforces the sum. So appends never wait for another group, and a principal can exceed its quota
-//! only by what it appends to other groups while the figures travel.
+//! nodes that lack the group. Each leader then tells its own group what the other groups and the
+//! dependants store, and apply enforces the sum. So appends never wait for another group, and a
+//! principal can exceed its quota only by what is appended elsewhere while the figures travel.
 
 mod figures;
+mod limits;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_proto::raft::v1::{GroupStorage, PlacementCall};
 use quorate_state_machine::{
-    access::PrincipalName,
     command::{Command, SetStoredElsewhere},
     level::FormatLevel,
     split::{Phase, Share},
@@ -21,7 +21,7 @@ use quorate_state_machine::{
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 pub use self::figures::StorageByGroup;
-use self::figures::Totals;
+use self::{figures::Totals, limits::Limits};
 use super::Placement;
 use crate::{
     peer::transport::PeerAddress,
@@ -52,9 +52,7 @@ const RESEND_EVERY: Duration = Duration::from_secs(3);
 
 struct Counter {
     node: Arc<Placement>,
-    /// The version of the table of principals that `limits` is from.
-    revision: AccessRevision,
-    limits: BTreeMap<PrincipalName, u64>,
+    limits: Limits,
     /// When all changes were last passed on.
     settled: Instant,
     /// The totals of the previous round.
@@ -68,8 +66,7 @@ struct Counter {
 pub async fn run(node: Arc<Placement>) {
     let mut counter = Counter {
         node,
-        revision: AccessRevision(0),
-        limits: BTreeMap::new(),
+        limits: Limits::default(),
         settled: runtime::now(),
         totals: BTreeMap::new(),
         sent: BTreeMap::new(),
@@ -79,7 +76,7 @@ pub async fn run(node: Arc<Placement>) {
         let began = runtime::now();
         let replicas = &counter.node.replicas;
         let revision = replicas.first().group().state().access_revision();
-        if replicas.group_count() > 1 && revision > AccessRevision(0) {
+        if revision > AccessRevision(0) {
             counter = runtime::blocking(move || {
                 report(GroupId(0), counter.round(revision));
                 counter
@@ -104,14 +101,11 @@ fn leads(group: &Group) -> bool {
 
 impl Counter {
     fn round(&mut self, revision: AccessRevision) -> Result<(), ViewError> {
-        let has_new_limits = revision != self.revision;
+        let has_groups = self.node.replicas.group_count() > 1;
+        let has_new_limits = !self.limits.are_for(revision, has_groups);
         if has_new_limits {
             let (_, principals) = self.node.replicas.first().group().view()?.principals()?;
-            let limits = principals
-                .into_iter()
-                .filter_map(|(name, principal)| Some((name, principal.quotas.stored_bytes?)));
-            self.limits = limits.collect();
-            self.revision = revision;
+            self.limits = Limits::of(&principals, revision, has_groups);
         }
         let settles = has_new_limits || self.settled.elapsed() >= SETTLE_EVERY;
         if settles {
@@ -154,7 +148,7 @@ impl Counter {
             latest_child: view.share().and_then(Share::latest_child).map_or(0, |child| child.0),
             ..GroupStorage::default()
         };
-        for owner in self.limits.keys() {
+        for owner in self.limits.owners() {
             let bytes = view.stored_by(owner)?;
             figures.bytes.extend((bytes > 0).then(|| (owner.to_string(), bytes)));
         }
@@ -175,11 +169,12 @@ impl Counter {
         };
         let mut known = replica.group().view()?.stored_elsewhere()?;
         let mut bytes = Vec::new();
-        for (owner, limit) in &self.limits {
-            let total = totals.bytes.get(owner.as_str()).copied().unwrap_or_default();
+        for (owner, limit) in self.limits.iter() {
+            let total = limit.used(&totals.bytes);
             let new = total - own.bytes.get(owner.as_str()).copied().unwrap_or_default();
             let old = known.remove(owner).unwrap_or_default();
-            let tolerance = if settles { 0 } else { limit.saturating_sub(total) / URGENT_DIVISOR };
+            let left = limit.bytes.saturating_sub(total);
+            let tolerance = if settles { 0 } else { left / URGENT_DIVISOR };
             // A group that is not counted still stores its logs.
             if new.abs_diff(old) > tolerance && (new > old || totals.is_complete) {
                 bytes.push((owner.clone(), new));

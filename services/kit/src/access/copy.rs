@@ -127,10 +127,14 @@ fn request(source: &Snapshot, steps: &[Step]) -> ChangeAccessRequest {
     let names = |wanted: fn(&Step) -> bool| -> Vec<String> {
         steps.iter().filter(|step| wanted(step)).map(|step| step.principal.clone()).collect()
     };
-    // Without a value, the target would keep its limit on stored bytes.
-    let explicit = |new: Principal| Principal { stored_bytes: new.stored_bytes.or(Some(0)), ..new };
+    // Without a value, the target would keep its limit on stored bytes, and its sponsor.
+    let explicit = |step: &Step| {
+        let new = step.new.clone()?;
+        let sponsor = (!step.is_own).then(|| new.sponsor.clone().unwrap_or_default());
+        Some(Principal { stored_bytes: new.stored_bytes.or(Some(0)), sponsor, ..new })
+    };
     ChangeAccessRequest {
-        set: steps.iter().filter_map(|step| step.new.clone()).map(explicit).collect(),
+        set: steps.iter().filter_map(explicit).collect(),
         remove: names(|step| step.new.is_none()),
         allow_partial: only_adds(steps),
         origin: Some(AccessOrigin {

@@ -94,6 +94,7 @@ struct Definition {
     appends_per_s: Option<u64>,
     bytes_per_s: Option<u64>,
     stored_bytes: Option<u64>,
+    sponsor: Option<String>,
 }
 
 impl History {

@@ -5,6 +5,7 @@
 //! | `change` | reads the table, changes it, and repeats that after a concurrent change |
 //! | `history` | what the audit log tells about each principal and token |
 //! | `plan` | decides what a copy changes and withholds; no I/O |
+//! | `sponsors` | which sponsors a copy carries, and in what order |
 //! | `certificates` | revokes certificates, and decides which revocations a copy carries |
 //! | `copy` | carries out a plan, and reports it |
 
@@ -15,6 +16,7 @@ mod history;
 mod plan;
 #[cfg(test)]
 mod plan_tests;
+mod sponsors;
 
 use quorate_client::{Principal, TokenHash};
 use quorate_proto::patterns;

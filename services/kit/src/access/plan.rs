@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_client::{Principal, TokenHash};
 use serde::Serialize;
 
-use super::{RevokedCertificate, Snapshot, certificates, is_operator, is_removed, token_id};
+use super::{
+    RevokedCertificate, Snapshot, certificates, is_operator, is_removed, sponsors, token_id,
+};
 
 /// The cluster's limit for one principal.
 const MAX_TOKENS: usize = 8;
@@ -39,7 +41,7 @@ impl Selection {
 /// What a copy does.
 #[derive(Default, Serialize)]
 pub struct Plan {
-    /// Revocations come first.
+    /// Revocations come first, except for the sponsors that are added.
     pub(super) changes: Vec<Step>,
     /// These come before the changes.
     pub certificates_revoked: Vec<RevokedCertificate>,
@@ -81,7 +83,27 @@ impl Step {
 impl Plan {
     #[must_use]
     pub fn make(source: &Snapshot, target: &Snapshot, selection: &Selection, now_ms: u64) -> Self {
-        let theirs = by_name(source);
+        let mut plan = Self::of_principals(source, &by_name(source), target, selection, now_ms);
+        // Which sponsors the target can have depends on the principals that this plan leaves it with.
+        if let Some(principals) = sponsors::possible(source, target, &plan.changes) {
+            let theirs = principals.iter().map(|principal| (&principal.name, principal)).collect();
+            plan = Self::of_principals(source, &theirs, target, selection, now_ms);
+        }
+        plan.certificates_revoked =
+            certificates::missing(source, target, selection, now_ms, &mut plan.withheld);
+        plan.changes.sort_by_key(|step| !step.revokes());
+        sponsors::put_first(&mut plan.changes);
+        plan
+    }
+
+    /// `theirs` are the source's principals.
+    fn of_principals(
+        source: &Snapshot,
+        theirs: &BTreeMap<&String, &Principal>,
+        target: &Snapshot,
+        selection: &Selection,
+        now_ms: u64,
+    ) -> Self {
         let ours = by_name(target);
         let mut plan = Self::default();
         for name in theirs.keys().chain(ours.keys()).copied().collect::<BTreeSet<&String>>() {
@@ -100,9 +122,6 @@ impl Plan {
                 case.decide(&mut plan);
             }
         }
-        plan.certificates_revoked =
-            certificates::missing(source, target, selection, now_ms, &mut plan.withheld);
-        plan.changes.sort_by_key(|step| !step.revokes());
         plan
     }
 
@@ -123,19 +142,19 @@ impl Plan {
     }
 }
 
-fn by_name(snapshot: &Snapshot) -> BTreeMap<&String, &Principal> {
+pub(super) fn by_name(snapshot: &Snapshot) -> BTreeMap<&String, &Principal> {
     let existing = snapshot.table.principals.iter().filter(|principal| !is_removed(principal));
     existing.map(|principal| (&principal.name, principal)).collect()
 }
 
-/// Whether both have the same permissions and limits.
+/// Whether both have the same permissions, limits and sponsor.
 fn is_alike(one: &Principal, other: &Principal) -> bool {
     fn grants(principal: &Principal) -> BTreeSet<[&String; 2]> {
         let rules = principal.rules.iter();
         rules.flat_map(|rule| rule.actions.iter().map(move |action| [action, &rule.logs])).collect()
     }
     let limits = |of: &Principal| [of.appends_per_s, of.bytes_per_s, of.stored_bytes];
-    grants(one) == grants(other) && limits(one) == limits(other)
+    grants(one) == grants(other) && limits(one) == limits(other) && one.sponsor == other.sponsor
 }
 
 fn tokens_of(principal: Option<&Principal>) -> &[TokenHash] {

@@ -169,3 +169,25 @@ fn a_principal_that_only_has_revoked_certificates_left_counts_as_removed() {
     });
     assert_eq!(us.copy(&eu), (None, 0));
 }
+
+#[test]
+fn a_copy_carries_the_sponsors_that_the_target_can_have() {
+    let [mut eu, mut us] = clusters();
+    let chain = [("app", Some("lead")), ("lead", Some("team")), ("team", None)];
+    eu.table.principals.extend(chain.map(|(name, sponsor)| Principal {
+        name: name.to_owned(),
+        sponsor: sponsor.map(str::to_owned),
+        ..app("read", &[]).unwrap()
+    }));
+    let copied = |us: &Snapshot, except: &[&str]| -> Vec<String> {
+        let except = except.iter().map(|name| (*name).to_owned()).collect();
+        let plan = Plan::make(&eu, us, &Selection { except, ..Selection::default() }, NOW_MS);
+        let new = plan.changes.into_iter().filter_map(|step| step.new);
+        new.map(|new| format!("{}>{}", new.name, new.sponsor.unwrap_or_default())).collect()
+    };
+    assert_eq!(copied(&us, &[]), ["app>", "lead>", "team>"]);
+    us.table.allows_sponsors = true;
+    assert_eq!(copied(&us, &[]), ["team>", "lead>team", "app>lead"]);
+    assert_eq!(copied(&us, &["lead"]), ["team>", "app>team"]);
+    assert_eq!(copied(&us, &["lead", "team"]), ["app>"]);
+}

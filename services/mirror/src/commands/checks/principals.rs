@@ -38,7 +38,7 @@ pub fn is_closed(table: &GetAccessResponse) -> bool {
     table.enforced || !table.administrators.is_empty()
 }
 
-/// An action that a principal may do on a log of the link.
+/// An action that a principal may do on a log of the link, or a name that a user of those logs owns.
 struct Need<'a> {
     action: &'a str,
     log: &'a str,
@@ -46,6 +46,7 @@ struct Need<'a> {
 
 fn needs<'a>(principal: &'a Principal, source: &'a Side<'_>) -> Vec<Need<'a>> {
     let mut needs = Vec::new();
+    let mut owned = Vec::new();
     for rule in &principal.rules {
         let stem = rule.logs.trim_end_matches("/#").trim_end_matches('*');
         let names = source.logs.range(stem.to_owned()..).map(|(name, _)| name.as_str());
@@ -57,6 +58,13 @@ fn needs<'a>(principal: &'a Principal, source: &'a Side<'_>) -> Vec<Need<'a>> {
                 actions.filter(|a| LOG_ACTIONS.contains(a)).map(|action| Need { action, log }),
             );
         }
+        // Kafka's groups and transactional ids move with their topics.
+        if rule.actions.iter().any(|action| action == "own") {
+            owned.push(Need { action: "own", log: &rule.logs });
+        }
+    }
+    if !needs.is_empty() {
+        needs.extend(owned);
     }
     needs
 }
