@@ -3,6 +3,7 @@
 pub mod client;
 pub mod consumers;
 mod large;
+mod limits;
 mod rules;
 mod topic_ids;
 

@@ -10,8 +10,12 @@
 //! it subscribes, so that an earlier use of the name locks nobody out. A guest is dismissed when the group's application
 //! comes back, unless it has committed, which makes it the owner.
 //!
-//! A principal with a rule that names the group *reserves* it by joining. A reserved group admits no strangers, and
-//! keeps its owner. Gateways of 0.8.0 reserve every group.
+//! A principal with a rule that names the group *reserves* it by joining. A reserved group keeps its owner, and admits
+//! only that and principals with a rule for it. One that a gateway up to 0.9.0 has reserved refuses only strangers.
+//! Gateways of 0.8.0 reserve every group.
+//!
+//! Two things override all of that. A principal that may only view changes no group. And while a rule with the action
+//! `own` names a group, only principals with such a rule may use it.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,7 +23,7 @@ use kafka_protocol::ResponseError::GroupAuthorizationFailed;
 use quorate_client::KAFKA_CURSOR_PREFIX;
 
 use super::{Answer, group::Group, names};
-use crate::security::{Action, Rights};
+use crate::security::{Action, Exclusive, Ownership, Rights};
 
 /// The sender of a request about a group.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +32,20 @@ pub struct User<'a> {
     pub principal: &'a str,
     pub administrator: bool,
     pub rights: &'a Rights,
+    pub exclusive: &'a Exclusive,
+    /// Pays for what the user adds to a group.
+    pub tenant: &'a str,
+    /// What the tenant's storage quota allows in one log of groups.
+    pub quota_bytes: Option<usize>,
+}
+
+/// What keeps a principal out of a group, whatever topics it may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    OnlyViews,
+    /// Only other principals have a rule to `own` the group.
+    Foreign,
+    Reserved,
 }
 
 /// The names under which a rule can refer to a group: its own, and that of its cursors.
@@ -41,27 +59,58 @@ impl User<'_> {
         self.administrator || !self.rights.are_known() || self.rights.allow(Action::Read, topic)
     }
 
-    pub fn may_use(self, name: &str, group: &Group) -> bool {
-        if self.administrator || self.owns(group) || group.has_member_of(self.principal) {
-            return true;
+    /// `group` is `None` if it doesn't exist.
+    pub fn obstacle(self, name: &str, group: Option<&Group>) -> Option<Obstacle> {
+        let needs_rule = group.is_some_and(|group| group.needs_rule && !self.owns(group));
+        if self.administrator {
+            None
+        } else if !self.rights.may_store() {
+            Some(Obstacle::OnlyViews)
+        } else if self.ownership(name) == Ownership::Foreign {
+            Some(Obstacle::Foreign)
+        } else {
+            (needs_rule && !self.has_rule(Action::Read, name)).then_some(Obstacle::Reserved)
         }
-        let is_unused = group.owner.is_none() && group.is_empty() && group.topics.is_empty();
-        is_unused
-            || self.has_rule(Action::Read, name)
-            || self.reads_all(&group.topics_in_use())
-            || (group.has_guests && self.reads_all(&group.topics_with_offsets()))
+    }
+
+    /// Whether it may create a group of this name, or change offsets that no group has recorded.
+    pub fn may_change(self, name: &str) -> bool {
+        self.obstacle(name, None).is_none()
+    }
+
+    pub fn may_use(self, name: &str, group: &Group) -> bool {
+        self.obstacle(name, Some(group)).is_none() && !self.is_stranger(name, group)
     }
 
     /// Whether it may use the group, or is a stranger that the group admits.
     pub fn may_enter(self, name: &str, group: &Group) -> bool {
-        let is_open = group.owner.is_none() || (!group.is_reserved && self.rights.are_known());
-        (is_open && group.is_empty()) || self.may_use(name, group)
+        self.obstacle(name, Some(group)).is_none()
+            && (self.is_open(group) || !self.is_stranger(name, group))
     }
 
     pub fn may_view(self, name: &str, group: &Group) -> bool {
-        self.may_use(name, group)
+        !self.is_stranger(name, group)
             || self.has_rule(Action::View, name)
             || group.topics_in_use().iter().any(|topic| self.rights.allow(Action::View, topic))
+    }
+
+    /// Whether the group admits strangers at the moment.
+    pub fn is_open(self, group: &Group) -> bool {
+        let is_unreserved =
+            group.owner.is_none() || (!group.is_reserved && self.rights.are_known());
+        is_unreserved && group.is_empty()
+    }
+
+    fn is_stranger(self, name: &str, group: &Group) -> bool {
+        let is_unused = group.owner.is_none() && group.is_empty() && group.topics.is_empty();
+        let belongs = self.administrator
+            || self.owns(group)
+            || group.has_member_of(self.principal)
+            || is_unused
+            || self.has_rule(Action::Read, name)
+            || self.reads_all(&group.topics_in_use())
+            || (group.has_guests && self.reads_all(&group.topics_with_offsets()));
+        !belongs
     }
 
     /// Runs `join` for a member that subscribes to `topics`, if the user may. The caller has checked
@@ -75,14 +124,16 @@ impl User<'_> {
         join: impl FnOnce(&mut Group) -> Result<T, E>,
     ) -> Result<T, E> {
         self.check_topics(name, group, topics)?;
-        let is_named =
-            rule_names(name).iter().any(|log| self.rights.allow_by_name(Action::Read, log));
+        let ownership = self.ownership(name);
+        let claims = ownership == Ownership::Own && !group.is_claimed;
+        let reserves = !self.principal.is_empty()
+            && (claims || (!group.is_reserved && self.has_naming_rule(name)));
         let is_at_home = self.owns(group) || self.reads_all(&group.topics_with_offsets());
-        if !group.has_member_of(self.principal) {
-            let has_squatters = is_named && !group.is_reserved && !self.reads_subscriptions(group);
-            if has_squatters || (group.has_guests && is_at_home) {
-                group.dismiss_members(now);
-            }
+        if reserves {
+            // The rules of the others aren't known here. Those that have one for the group join again.
+            group.dismiss_principals(|principal| principal != self.principal, now);
+        } else if group.has_guests && is_at_home && !group.has_member_of(self.principal) {
+            group.dismiss_members(now);
         }
         let is_first = group.is_empty();
         let is_guest = is_first && !self.may_use(name, group);
@@ -91,8 +142,14 @@ impl User<'_> {
             group.has_guests = is_guest;
             group.changed = true;
         }
-        if is_named && !group.is_reserved {
+        if ownership == Ownership::Shared && group.is_claimed {
+            group.is_claimed = false;
+            group.changed = true;
+        }
+        if reserves {
             self.take(group, true);
+            group.needs_rule = true;
+            group.is_claimed = claims;
         } else if group.owner.is_none() && !is_guest && (topics.is_none() || self.is_on_old_nodes())
         {
             // Members that are no consumers never commit.
@@ -146,12 +203,24 @@ impl User<'_> {
         group.owner.as_deref() == Some(self.principal)
     }
 
+    /// `own` includes the other actions on a group.
     fn has_rule(self, action: Action, name: &str) -> bool {
-        rule_names(name).iter().any(|log| self.rights.allow(action, log))
+        let allows =
+            |log: &String| self.rights.allow(action, log) || self.rights.allow(Action::Own, log);
+        rule_names(name).iter().any(allows)
     }
 
-    fn reads_subscriptions(self, group: &Group) -> bool {
-        self.reads_all(&group.subscribed_topics().unwrap_or_default())
+    /// Whether it has a rule to use the group, other than one for all logs.
+    fn has_naming_rule(self, name: &str) -> bool {
+        let allows = |log: &String| {
+            self.rights.allow_by_name(Action::Read, log)
+                || self.rights.allow_by_name(Action::Own, log)
+        };
+        rule_names(name).iter().any(allows)
+    }
+
+    fn ownership(self, name: &str) -> Ownership {
+        self.exclusive.ownership(self.rights, &rule_names(name))
     }
 
     fn reads_all(self, topics: &BTreeSet<String>) -> bool {

@@ -1,6 +1,6 @@
 //! OffsetCommit.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use kafka_protocol::{
@@ -16,22 +16,29 @@ use quorate_kit::{
     shell,
     target::{self, Destructive},
 };
-use tokio::time::Instant;
+use tokio::{sync::RwLockReadGuard, time::Instant};
 use uuid::Uuid;
 
 use super::{
     Answer, code,
     consumers::PartitionId,
     coordinator::Coordinator,
+    deleted_topics,
     forks::Used,
     group::Identity,
-    names, partitions,
+    names,
+    observers::Observers,
+    partitions,
+    pending::{self, Indexes},
+    refusals,
     tenure::{self, user},
 };
 use crate::{call::Call, topics::Partition};
 
 /// The limit of a cursor's state, and Kafka's default.
 const MAX_METADATA_BYTES: usize = 4096;
+/// How long a commit that is too large searches for deleted topics. It leaves time for the commit itself.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn offset_commit(
     call: &Call,
@@ -71,6 +78,12 @@ pub(super) struct Scope<'a> {
     used: Vec<Used<'a>>,
     /// Their offsets are past the end of the leader epoch that they name.
     diverged: Vec<Used<'a>>,
+}
+
+impl Scope<'_> {
+    pub fn indexes(&self) -> Indexes {
+        self.used.iter().map(|used| used.index).collect()
+    }
 }
 
 /// The partitions of a request, each once.
@@ -131,9 +144,8 @@ async fn commit_all<'a>(
     let (coordinator, epoch) = tenure::for_commit(call, &request.group_id).await?;
     let Found { wanted, found, scope } = look_up(call, request, deadline).await;
 
-    let _gate = coordinator.gate(&request.group_id).read().await;
-    coordinator.confirm().await?;
-    admit(call, &coordinator, request, &scope, Kind::Plain)?;
+    let record = || admit(call, &coordinator, request, &scope, Kind::Plain);
+    let _gate = enter(call, &coordinator, &request.group_id, record).await?;
     // The group lists a topic before it has a cursor there, so that its deletion finds the cursor.
     coordinator.stored().await?;
 
@@ -188,6 +200,45 @@ async fn find(
     }
     let count = topics.count(call, topic).await.map_err(partitions::error)?;
     Ok((partition, count.max(index.saturating_add(1))))
+}
+
+/// Takes the group's gate, confirms this coordinator's tenure, and runs `record`. Before that is refused for its size,
+/// the caller's groups drop what they don't need any more.
+pub(super) async fn enter<'a>(
+    call: &Call,
+    coordinator: &'a Coordinator,
+    name: &str,
+    record: impl Fn() -> Answer<()>,
+) -> Answer<RwLockReadGuard<'a, ()>> {
+    let mut has_cleaned_up = false;
+    loop {
+        let gate = coordinator.gate(name).read().await;
+        coordinator.confirm().await?;
+        match record() {
+            Ok(()) => {
+                coordinator.committers.note(&call.caller);
+                return Ok(gate);
+            }
+            Err(Error::InvalidCommitOffsetSize) if !has_cleaned_up => drop(gate),
+            Err(error) => {
+                refusals::report_limit(call, coordinator, name, error);
+                return Err(error);
+            }
+        }
+        clean_up(call, coordinator, name).await?;
+        has_cleaned_up = true;
+    }
+}
+
+async fn clean_up(call: &Call, coordinator: &Coordinator, name: &str) -> Answer<()> {
+    let deadline = Instant::now() + CLEANUP_TIMEOUT;
+    pending::survey_and_prune(&call.gateway, coordinator, name).await?;
+    let tenant = call.caller.tenant.name();
+    let groups: Vec<String> = coordinator.with(|registry, _| {
+        let all = registry.iter().map(|(group, _)| group);
+        Ok(all.filter(|it| *it == name || registry.is_charged_to(it, tenant)).cloned().collect())
+    })?;
+    deleted_topics::forget(coordinator, &Observers::of_caller(call), &groups, deadline).await
 }
 
 pub(super) fn admit(
@@ -261,7 +312,7 @@ async fn move_cursor(
 
 /// Explains how to replace a cursor. Without the second cursor, a queue would trim what only this
 /// group has yet to read.
-pub(super) fn foreign_epoch(log: &str, cursor: &str) -> String {
+fn foreign_epoch(log: &str, cursor: &str) -> String {
     let hold = format!("hold-{}", names::hash(cursor));
     let operand = shell::operand(log);
     let cursor = shell::word(cursor);

@@ -25,10 +25,10 @@ use tokio::time::Instant;
 use super::{
     Answer, code,
     forks::Used,
-    names, partitions,
+    holds, names, partitions,
     registry::Registry,
     tenure::{coordinator, user},
-    text, transactional,
+    text,
     unrecorded::{self, Cursors},
 };
 use crate::{
@@ -194,7 +194,7 @@ fn admit(
 ) -> Answer<Option<BTreeMap<String, i32>>> {
     let Some(group) = registry.get(query.group) else { return Ok(None) };
     // A consumer that assigns its own partitions asks before it has anything to do with the group.
-    let is_consumer = query.named.is_some() && user(call).may_enter(query.group, group);
+    let is_consumer = query.named.is_some() && user(call).is_open(group);
     if !is_consumer && !user(call).may_view(query.group, group) {
         return Err(Error::GroupAuthorizationFailed);
     }
@@ -233,9 +233,9 @@ async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Of
         }
     };
     let wanted = named.map_or_else(|| partitions::all_of(&topics), <[_]>::to_vec);
-    let mut unstable = BTreeSet::new();
+    let mut unstable = Vec::new();
     if shared.require_stable {
-        unstable = transactional::unstable_logs(call, &coordinator, name).await?;
+        unstable = holds::unstable(call, &coordinator, name).await?;
     }
     let cursor = names::cursor_name(name);
     let bytes = AtomicUsize::new(0);
@@ -262,7 +262,7 @@ async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Of
         let resumed: &[Used<'_>] = if named.is_some() { &existing } else { &[] };
         let concerns_group = match registry.get(name) {
             Some(group) => !existing.is_empty() && user(call).may_enter(name, group),
-            None => resumed.iter().any(|used| used.epoch != 0),
+            None => resumed.iter().any(|used| used.epoch != 0) && user(call).may_change(name),
         };
         if !concerns_group {
             return Ok(());
@@ -285,7 +285,7 @@ async fn fetch(call: &Call, query: &Query<'_>, shared: &mut Shared) -> Answer<Of
     let answers = wanted.into_iter().zip(answers);
     let answers = answers.filter(|(_, answer)| named.is_some() || has_offset(answer));
     let answers = answers.map(|((topic, index), answer)| {
-        let is_unstable = answer.is_ok() && unstable.contains(&topics::log_name(topic, index));
+        let is_unstable = answer.is_ok() && unstable.iter().any(|hold| hold.covers(topic, index));
         ((topic, index), if is_unstable { Err(Error::UnstableOffsetCommit) } else { answer })
     });
     Ok(by_topic(answers))

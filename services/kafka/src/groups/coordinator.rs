@@ -20,6 +20,7 @@ use super::{
     Answer,
     journal::{Journal, Loaded},
     names,
+    observers::Committers,
     registry::{Registry, Time},
 };
 
@@ -44,6 +45,7 @@ pub struct Coordinator {
     stored: watch::Sender<Option<u64>>,
     next_commit: AtomicU64,
     gates: [RwLock<()>; GATES],
+    pub committers: Committers,
 }
 
 fn time((running, at): (Duration, Instant)) -> Time {
@@ -62,6 +64,7 @@ impl Coordinator {
             changed: Notify::new(),
             stored: watch::Sender::new(Some(0)),
             gates: std::array::from_fn(|_| RwLock::new(())),
+            committers: Committers::default(),
         }
     }
 

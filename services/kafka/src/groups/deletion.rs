@@ -1,6 +1,6 @@
-//! DeleteGroups, OffsetDelete, and the expiry of groups that nobody uses.
+//! DeleteGroups and OffsetDelete.
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::collections::BTreeMap;
 
 use kafka_protocol::{
     ResponseError as Error,
@@ -11,7 +11,7 @@ use kafka_protocol::{
     },
 };
 use quorate_client::{Client, ErrorKind};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{
     Answer, code,
@@ -21,13 +21,7 @@ use super::{
     tenure::{coordinator, user},
     unrecorded::{self, Cursors},
 };
-use crate::{
-    call::{Call, Gateway},
-    topics,
-};
-
-/// Also the time that consumers have to come back after a long outage or a restore.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
+use crate::{call::Call, topics};
 
 pub(crate) async fn delete_groups(
     call: &Call,
@@ -74,7 +68,7 @@ async fn delete_group(call: &Call, name: &str, cursors: &Cursors, deadline: Inst
 
 /// The last step of a deletion, so that repeating an interrupted one finds the remaining cursors. The caller holds the
 /// group's gate, so a member that has joined in the meantime has neither read nor committed an offset, and can stay.
-async fn forget(coordinator: &Coordinator, name: &str) -> Answer<()> {
+pub async fn forget(coordinator: &Coordinator, name: &str) -> Answer<()> {
     coordinator.with(|registry, _| {
         if registry.get(name).is_some_and(Group::is_empty) {
             registry.delete(name);
@@ -84,7 +78,7 @@ async fn forget(coordinator: &Coordinator, name: &str) -> Answer<()> {
     coordinator.stored().await
 }
 
-async fn delete_cursors(
+pub async fn delete_cursors(
     client: &Client,
     group: &str,
     topics: &BTreeMap<String, i32>,
@@ -149,90 +143,4 @@ async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Ve
         delete_cursor(&call.caller.client, (topic, partition), cursor).await
     };
     Ok(partitions::each(0..all.len(), deadline, delete).await)
-}
-
-pub async fn keep_expiring(gateway: &Gateway, coordinator: &Coordinator) -> Infallible {
-    loop {
-        sleep(EXPIRY_INTERVAL).await;
-        // The defaults are in the group of the leases, and may be outdated while that is missing.
-        if !gateway.brokers.has_lease() {
-            continue;
-        }
-        let retention = gateway.defaults.offsets_retention();
-        let abandoned = coordinator.with(|registry, time| {
-            let abandoned =
-                registry.iter().filter(|(_, group)| group.is_abandoned(time, retention));
-            Ok(abandoned.map(|(name, _)| name.clone()).collect::<Vec<_>>())
-        });
-        for name in abandoned.into_iter().flatten() {
-            if let Err(error) = expire(gateway, coordinator, &name).await {
-                gateway.report(&format!("can't delete the unused group {name:?} yet: {error}"));
-                if matches!(error, Error::NotCoordinator | Error::CoordinatorLoadInProgress) {
-                    break;
-                }
-            }
-        }
-    }
-}
-
-async fn expire(gateway: &Gateway, coordinator: &Coordinator, name: &str) -> Answer<()> {
-    let _gate = coordinator.gate(name).write().await;
-    coordinator.confirm().await?;
-    let retention = gateway.defaults.offsets_retention();
-    let abandoned = coordinator.with(|registry, time| {
-        let group = registry.get(name).filter(|group| group.is_abandoned(time, retention));
-        Ok(group.map(|group| {
-            let users: Vec<String> = group.owner.iter().chain(&group.committer).cloned().collect();
-            (users, group.topics.clone())
-        }))
-    })?;
-    let Some((users, topics)) = abandoned else { return Ok(()) };
-    let deadline = partitions::deadline();
-    let mut deleted = expire_cursors(&gateway.own, name, &topics, deadline).await;
-    for principal in users.iter().filter(|principal| !principal.is_empty()) {
-        if deleted == Err(Error::TopicAuthorizationFailed) {
-            let client = gateway.callers.acting_for(principal).map_err(partitions::error)?;
-            deleted = expire_cursors(&client, name, &topics, deadline).await;
-        }
-    }
-    match deleted {
-        Err(Error::TopicAuthorizationFailed | Error::PolicyViolation) => gateway.report(&format!(
-            "deleting the unused group {name:?}, but not its cursors {}: the gateway may not change them",
-            names::cursor_name(name)
-        )),
-        Err(Error::NonEmptyGroup) => {
-            return coordinator.with(|registry, time| {
-                registry.note_use(name, time);
-                Ok(())
-            });
-        }
-        deleted => deleted?,
-    }
-    forget(coordinator, name).await
-}
-
-/// Deletes the cursors, unless one was last committed at another site. This site can't know when
-/// that was, so the group counts as in use: `NonEmptyGroup`.
-async fn expire_cursors(
-    client: &Client,
-    group: &str,
-    topics: &BTreeMap<String, i32>,
-    deadline: Instant,
-) -> Answer<()> {
-    let cursor = &names::cursor_name(group);
-    let all = &partitions::all_of(topics);
-    let check = |index: usize| async move {
-        let (topic, partition) = all[index];
-        match client.cursor(&topics::log_name(topic, partition), cursor).await {
-            Ok(found) if unrecorded::is_copied(&found) => Err(Error::NonEmptyGroup),
-            Err(error)
-                if !matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::CursorNotFound) =>
-            {
-                Err(partitions::error(error))
-            }
-            _ => Ok(()),
-        }
-    };
-    partitions::each(0..all.len(), deadline, check).await.into_iter().collect::<Answer<()>>()?;
-    delete_cursors(client, group, topics, deadline).await
 }

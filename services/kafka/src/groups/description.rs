@@ -62,7 +62,10 @@ async fn describe_each<T>(
                 return Err(Error::CoordinatorLoadInProgress);
             }
             bytes += group.map_or(0, Group::bytes);
-            let may_use = group.is_none_or(|group| user(call).may_use(id, group));
+            let may_use = match group {
+                Some(group) => user(call).may_use(id, group),
+                None => user(call).may_change(id),
+            };
             let operations = if may_use { READ | DELETE | DESCRIBE } else { DESCRIBE };
             Ok(Found { description: group.map(&describe), operations })
         })

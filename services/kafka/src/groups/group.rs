@@ -11,22 +11,27 @@ use tokio::sync::oneshot;
 
 use super::{
     Answer,
+    charges::{Kind, Part, Payers},
     consumers::{self, Consumers, PartitionId},
     idleness::Idleness,
+    pending::Listed,
     stored::{Profile, StoredGroup, StoredMember, TopicEpochs},
-    transactional::Listed,
 };
 
 /// The protocol type of consumers, as opposed to Connect's workers, for example.
 pub const CONSUMER: &str = "consumer";
 /// Estimates of the memory around the strings of a group, and of a member or another entry of a group.
-const GROUP_BYTES: usize = 1024;
+pub const GROUP_BYTES: usize = 1024;
 pub const ENTRY_BYTES: usize = 256;
 /// A request for all offsets of a group needs memory for each partition.
 const PARTITION_BYTES: usize = 64;
 
 fn topic_bytes(topic: &str, partitions: i32) -> usize {
     ENTRY_BYTES + topic.len() + PARTITION_BYTES * partitions.unsigned_abs() as usize
+}
+
+pub fn pending_bytes(id: &str) -> usize {
+    ENTRY_BYTES + id.len()
 }
 
 /// The state of the classic members. Times count from an arbitrary start.
@@ -83,6 +88,8 @@ pub struct Member {
     pub seen: Duration,
     /// Has not been in a generation yet.
     pub newcomer: bool,
+    /// A transaction has kept it from getting its assignment of this generation so far.
+    pub is_held: bool,
     pub joining: Option<oneshot::Sender<Answer<Joined>>>,
     pub syncing: Option<oneshot::Sender<Answer<Synced>>>,
 }
@@ -114,6 +121,11 @@ pub struct Group {
     pub owner: Option<String>,
     /// It has an owner, and admits no strangers.
     pub is_reserved: bool,
+    /// It is reserved, and admits only its owner and principals with a rule for it.
+    pub needs_rule: bool,
+    /// A principal with a rule to `own` it has joined, and the members from before that are gone.
+    pub is_claimed: bool,
+    pub payers: Payers,
     /// Its members came as strangers, and have not committed yet.
     pub has_guests: bool,
     /// A principal that has committed recently, and so can delete the offsets when they expire.
@@ -157,7 +169,11 @@ impl Group {
             stored.protocol_type = CONSUMER.to_owned();
             stored.protocol.clear();
         }
+        let classic = stored.members.first().map(|member| member.profile.principal.as_str());
         let mut group = Self {
+            payers: Payers::restore(&stored, classic.or(consumers.any_principal())),
+            needs_rule: stored.needs_rule,
+            is_claimed: stored.is_claimed,
             phase: match (stored.members.is_empty(), stored.stable) {
                 (true, _) => Phase::Empty,
                 (false, true) => Phase::Stable,
@@ -176,7 +192,7 @@ impl Group {
             transactions: stored
                 .transactions
                 .into_iter()
-                .map(|(id, member)| (id, Listed::new(member)))
+                .map(|(id, member)| (id, Listed::restore(member)))
                 .collect(),
             generation: stored.generation,
             protocol_type: stored.protocol_type,
@@ -201,6 +217,10 @@ impl Group {
         let mut stored = StoredGroup {
             owner: self.owner.clone(),
             is_owner_provisional: self.owner.is_some() && !self.is_reserved,
+            needs_rule: self.needs_rule,
+            is_claimed: self.is_claimed,
+            payer: self.payers.creator().to_owned(),
+            other_payers: self.payers.store_others(),
             has_guests: self.has_guests,
             committer: self.committer.clone(),
             uses_consumer_protocol: self.uses_consumer_protocol,
@@ -232,13 +252,37 @@ impl Group {
 
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
-        let members = self.members.iter().map(|(id, m)| m.profile.bytes(id) + m.assignment.len());
-        let pending = self.pending.keys().map(|id| ENTRY_BYTES + id.len());
-        let topics = self.topics.iter().map(|(topic, count)| topic_bytes(topic, *count));
-        let ids = self.transactions.iter().map(|(id, listed)| listed.bytes(id));
-        GROUP_BYTES
-            + self.consumers.bytes()
-            + members.chain(pending).chain(topics).chain(ids).sum::<usize>()
+        GROUP_BYTES + self.parts().map(|part| part.bytes).sum::<usize>()
+    }
+
+    /// All of its memory except for [`GROUP_BYTES`].
+    pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
+        let members = self.members.iter().map(|(id, member)| Part {
+            kind: Kind::Members,
+            name: &member.profile.principal,
+            bytes: member.profile.bytes(id),
+        });
+        let bytes = self.members.values().map(|member| member.assignment.len()).sum();
+        let assignments = (bytes > 0).then_some(Part { kind: Kind::Assignments, name: "", bytes });
+        let pending = self.pending.keys();
+        let pending =
+            pending.map(|id| Part { kind: Kind::PendingId, name: id, bytes: pending_bytes(id) });
+        let topics = self.topics.iter().map(|(topic, count)| Part {
+            kind: Kind::Topic,
+            name: topic,
+            bytes: topic_bytes(topic, *count),
+        });
+        let ids = self.transactions.iter().map(|(id, listed)| Part {
+            kind: Kind::TransactionalId,
+            name: id,
+            bytes: listed.bytes(id),
+        });
+        members
+            .chain(assignments)
+            .chain(self.consumers.parts())
+            .chain(pending)
+            .chain(topics)
+            .chain(ids)
     }
 
     /// Whether it has no members, of either protocol.
@@ -263,6 +307,7 @@ impl Group {
             && self.members.is_empty()
             && self.pending.is_empty()
             && self.topics.is_empty()
+            && self.transactions.is_empty()
     }
 
     pub fn insert(&mut self, id: String, member: Member) {

@@ -14,15 +14,16 @@ use uuid::Uuid;
 
 use super::{
     consumers::{
-        self, Beat, Consumers, Heartbeat, JOIN_EPOCH, LEAVE_EPOCH, Lookup, PartitionId,
+        self, Beat, Cleared, Consumers, Heartbeat, JOIN_EPOCH, LEAVE_EPOCH, Lookup, PartitionId,
         STATIC_LEAVE_EPOCH, Subscription, Topic, assignors::Assignor,
     },
     coordinator::Coordinator,
     group::Group,
+    holds,
     membership::{MAX_LABEL_BYTES, shortened},
-    partitions,
+    partitions, refusals,
     tenure::{coordinator, should_retry_leave, user},
-    transactional, unrecorded,
+    unrecorded,
 };
 use crate::{
     call::Call,
@@ -48,13 +49,13 @@ pub(crate) async fn consumer_group_heartbeat(
 ) -> ConsumerGroupHeartbeatResponse {
     let name = request.group_id.clone();
     let answered = async {
-        let heartbeat = parse(call, request)?;
-        let mut served = serve(call, &name, &heartbeat).await;
+        let mut heartbeat = parse(call, request)?;
+        let mut served = serve(call, &name, &mut heartbeat).await;
         while heartbeat.epoch < JOIN_EPOCH
             && served.as_ref().is_err_and(|refusal| refusal.error == Error::NotCoordinator)
             && should_retry_leave(call, &name).await
         {
-            served = serve(call, &name, &heartbeat).await;
+            served = serve(call, &name, &mut heartbeat).await;
         }
         let (beat, is_stable) = served?;
         Ok::<_, Refusal>((heartbeat.member, beat, is_stable))
@@ -160,16 +161,48 @@ fn parse(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Result<Heartbea
         pattern: request.subscribed_topic_regex.as_deref().map(str::to_owned),
         assignor: assignor.transpose()?,
         owned,
+        cleared: Cleared::default(),
     })
 }
 
 /// Also returns whether all members have their targets.
-async fn serve(call: &Call, name: &str, heartbeat: &Heartbeat) -> Result<(Beat, bool), Refusal> {
+async fn serve(
+    call: &Call,
+    name: &str,
+    heartbeat: &mut Heartbeat,
+) -> Result<(Beat, bool), Refusal> {
     let coordinator = coordinator(call, name).await?;
-    let lookup = match heartbeat.epoch {
-        LEAVE_EPOCH | STATIC_LEAVE_EPOCH => None,
-        _ => check_topics(call, &coordinator, name, heartbeat).await?,
-    };
+    let mut served = serve_at(call, &coordinator, name, heartbeat).await;
+    if let Err(refusal) = &mut served {
+        // librdkafka shows only the code, so the operator gets these reasons too.
+        if refusal.error == Error::GroupAuthorizationFailed {
+            *refusal =
+                Refusal::new(refusal.error, refusals::why_not_admitted(call, &coordinator, name));
+        }
+        if let Some(reason) = refusals::report_limit(call, &coordinator, name, refusal.error) {
+            *refusal = Refusal::new(refusal.error, reason);
+        } else if matches!(
+            refusal.error,
+            Error::InconsistentGroupProtocol | Error::GroupAuthorizationFailed
+        ) {
+            let reason = &refusal.message;
+            call.gateway.report(&format!("refused a member of the group {name:?}: {reason}"));
+        }
+    }
+    served
+}
+
+async fn serve_at(
+    call: &Call,
+    coordinator: &Coordinator,
+    name: &str,
+    heartbeat: &mut Heartbeat,
+) -> Result<(Beat, bool), Refusal> {
+    let mut lookup = None;
+    if !matches!(heartbeat.epoch, LEAVE_EPOCH | STATIC_LEAVE_EPOCH) {
+        lookup = check_topics(call, coordinator, name, heartbeat).await?;
+        heartbeat.cleared = holds::clear(call, coordinator, name, &heartbeat.member).await?;
+    }
     let answer = coordinator.with(|registry, time| {
         registry.change(name, user(call), time, |group, capacity| {
             let now = time.running;
@@ -188,20 +221,11 @@ async fn serve(call: &Call, name: &str, heartbeat: &Heartbeat) -> Result<(Beat, 
         // A coordinator that was replaced, and doesn't know yet, must neither assign nor dismiss.
         coordinator.confirm().await?;
     }
-    let answer = answer.inspect_err(|refusal| {
-        // librdkafka shows only the code.
-        if matches!(refusal.error, Error::InconsistentGroupProtocol | Error::GroupMaxSizeReached) {
-            let reason = &refusal.message;
-            call.gateway.report(&format!("refused a member of the group {name:?}: {reason}"));
-        }
-    })?;
+    let answer = answer?;
     // A successor must know every partition that a member may have been given.
     let (beat, _) = &answer;
     if beat.assignment.is_some() || beat.epoch < JOIN_EPOCH {
         coordinator.stored().await?;
-    }
-    if beat.assignment.as_ref().is_some_and(|partitions| !partitions.is_empty()) {
-        transactional::before_assignment(call, &coordinator, name, &heartbeat.member).await?;
     }
     Ok(answer)
 }

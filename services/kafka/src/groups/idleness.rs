@@ -38,6 +38,14 @@ impl Group {
         self.idleness = Idleness::beginning_at(time);
     }
 
+    /// Counts a change that has to be stored as a use.
+    pub fn note_change(&mut self, time: Time) {
+        if self.changed {
+            self.used_ms = time.unix_ms;
+            self.idleness = Idleness::beginning_at(time);
+        }
+    }
+
     /// Returns whether the group has to be stored.
     pub fn count_idleness(&mut self, time: Time) -> bool {
         let is_due = self.is_empty() && time.running > self.idleness.counted_to + STORE_EVERY;
@@ -49,6 +57,15 @@ impl Group {
 
     /// `retention` is the brokers' `offsets.retention.minutes`.
     pub fn is_abandoned(&self, time: Time, retention: Duration) -> bool {
-        self.is_empty() && self.idleness.at(time) > retention + STORE_EVERY
+        self.is_idle_for(retention + STORE_EVERY, time)
+    }
+
+    /// Whether only offsets are a reason to keep it, if it has any.
+    pub fn is_dispensable(&self, time: Time, grace: Duration) -> bool {
+        !self.is_reserved && self.pending.is_empty() && self.is_idle_for(grace, time)
+    }
+
+    fn is_idle_for(&self, duration: Duration, time: Time) -> bool {
+        self.is_empty() && self.transactions.is_empty() && self.idleness.at(time) > duration
     }
 }

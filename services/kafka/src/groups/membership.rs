@@ -18,12 +18,13 @@ use super::{
     Answer, code,
     coordinator::Coordinator,
     group::{CONSUMER, Group, Identity, Joined, Synced},
-    names,
+    holds,
     rebalance::Join,
+    refusals,
     registry::MAX_GROUP_BYTES,
     stored::{Profile, Protocol, take_topic_count},
     tenure::{coordinator, should_retry_leave, user},
-    transactional, unrecorded,
+    unrecorded,
 };
 use crate::{call::Call, wire::MAX_ELEMENTS};
 
@@ -144,11 +145,12 @@ async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answ
         ));
     } else if matches!(answer, Err(Error::GroupAuthorizationFailed)) {
         call.gateway.report(&format!(
-            "refused {} as a member of the group {name:?}: it may not read all topics that it or \
-             the group uses. Allow it to read those, or the group's name, {}",
+            "refused {} as a member of the group {name:?}: {}",
             call.caller.principal,
-            names::cursor_name(name)
+            refusals::why_not_admitted(call, &coordinator, name)
         ));
+    } else if let Err(error) = answer {
+        refusals::report_limit(call, &coordinator, name, error);
     }
     durably(&coordinator, answer?).await
 }
@@ -177,9 +179,12 @@ async fn sync(call: &Call, request: &SyncGroupRequest) -> Answer<Synced> {
         registry.change(&request.group_id, user(call), time, |group, capacity| {
             group.sync(who, protocol, &assignments, capacity, time.running)
         })
+    });
+    let answer = answer.inspect_err(|error| {
+        refusals::report_limit(call, &coordinator, &request.group_id, *error);
     })?;
     let synced = durably(&coordinator, answer).await?;
-    transactional::before_sync(call, &coordinator, &request.group_id, who).await?;
+    holds::before_sync(call, &coordinator, &request.group_id, who, &synced).await?;
     Ok(synced)
 }
 

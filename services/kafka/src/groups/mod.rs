@@ -9,13 +9,17 @@
 //! | `consumers` | its members of KIP-848, and their partitions. Pure |
 //! | `access` | the permissions to use and to see a group. Pure |
 //! | `registry` | the groups of one log: their memory, and which ones must be stored. Pure |
+//! | `charges` | which tenant pays for which part of that memory. Pure |
+//! | `refusals` | the reasons for which a group refuses a principal, or doesn't grow |
 //! | `idleness` | how long a group has been unused. Pure |
+//! | `expiry`, `deleted_topics`, `observers` | removing what groups don't need any more; the clients that check for that |
 //! | `stored`, `names` | a group's records; the names of logs and cursors |
 //! | `journal` | fencing, reading, appending to and trimming a log of groups |
 //! | `coordinator`, `tenure` | serving one log; taking it over and giving it up |
 //! | `discovery`, `membership`, `heartbeats`, `commit`, `committed`, `listing`, `description`, `deletion` | the requests |
 //! | `topic_ids` | OffsetCommit and OffsetFetch with the ids of topics |
-//! | `transactional` | TxnOffsetCommit, and waiting for the transactions that have offsets |
+//! | `transactional`, `pending` | TxnOffsetCommit; the transactional ids that may have offsets |
+//! | `holds`, `assignment` | the partitions that wait for a transaction; those of a classic assignment |
 //! | `forks` | ending memberships from before a promotion or a restore. Pure |
 //! | `handover` | taking the groups along to another site |
 //! | `unrecorded` | groups of which this site has only the offsets |
@@ -25,24 +29,32 @@
 //! all of these requests. Only a partition whose Raft group is missing gets `COORDINATOR_LOAD_IN_PROGRESS`.
 
 mod access;
+mod assignment;
+mod charges;
 mod commit;
 mod committed;
 mod consumers;
 mod coordinator;
+mod deleted_topics;
 mod deletion;
 mod description;
 mod discovery;
+mod expiry;
 mod forks;
 mod group;
 mod handover;
 mod heartbeats;
+mod holds;
 mod idleness;
 mod journal;
 mod listing;
 mod membership;
 mod names;
+mod observers;
 mod partitions;
+mod pending;
 mod rebalance;
+mod refusals;
 mod registry;
 mod stored;
 mod tenure;
@@ -65,7 +77,7 @@ pub(crate) use self::{
     names::cursor_name,
     tenure::{Groups, run},
     topic_ids::{offset_commit, offset_fetch},
-    transactional::{check_superseded, txn_offset_commit},
+    transactional::{foreign_commit_epoch, txn_offset_commit},
 };
 
 use crate::refusal::Refusal;
@@ -81,8 +93,8 @@ impl From<ResponseError> for Refusal {
                 "this gateway doesn't coordinate the group at the moment"
             }
             ResponseError::GroupAuthorizationFailed => {
-                "the group is in use for topics that this principal may not read; use another \
-                 group.id, or allow the principal to read kafka:GROUP"
+                "the group is reserved, or in use for topics that this principal may not read; use \
+                 another group.id, or allow the principal to read kafka:GROUP"
             }
             ResponseError::PolicyViolation => {
                 "the group's offsets are copied from the site that writes, so it can't commit \

@@ -10,8 +10,8 @@ use kafka_protocol::ResponseError as Error;
 use tokio::sync::oneshot;
 
 use super::{
-    Answer,
-    group::{Group, Identity, Joined, Member, Phase, Synced, reply},
+    Answer, assignment,
+    group::{Group, Identity, Joined, Member, Phase, Synced, pending_bytes, reply},
     stored::Profile,
 };
 
@@ -60,7 +60,8 @@ impl Group {
         }
         self.check_protocols(former.as_deref(), &protocol_type, &profile)?;
         let id = if given.is_empty() { &fresh_id } else { &given }.clone();
-        let freed = before.map_or(0, |before| before.profile.bytes(&id));
+        let reserved = if self.pending.contains_key(&id) { pending_bytes(&id) } else { 0 };
+        let freed = before.map_or(reserved, |before| before.profile.bytes(&id));
         if profile.bytes(&id) > capacity.saturating_add(freed)
             || (before.is_none() && self.members.len() >= MAX_MEMBERS)
         {
@@ -142,8 +143,9 @@ impl Group {
     fn continues(&self, id: &str, before: &Member, profile: &Profile, restarted: bool) -> bool {
         let same = before.profile.protocols == profile.protocols;
         match self.phase {
-            // Its metadata differs after a restart, because it lists the partitions that the member holds.
-            Phase::Stable if restarted => {
+            // Its metadata differs after a restart, because it lists the partitions that the member holds. A held
+            // member joins only because it was told to, and some clients change their metadata with each join.
+            Phase::Stable if restarted || before.is_held => {
                 let topics = |of: &Profile| of.subscription(&self.protocol_type, &self.protocol);
                 profile.names().eq(before.profile.names())
                     && topics(profile) == topics(&before.profile)
@@ -200,6 +202,9 @@ impl Group {
                 member.assignment = Bytes::copy_from_slice(of(id));
             }
             (self.phase, self.changed) = (Phase::Stable, true);
+        } else if self.is_outdated_by(who.member, assignments) {
+            self.begin_rebalance(now);
+            return Err(Error::RebalanceInProgress);
         }
         let (sender, receiver) = oneshot::channel();
         let member = self.member(who.member, None)?;
@@ -217,6 +222,18 @@ impl Group {
             }
         }
         Ok(receiver)
+    }
+
+    /// A held leader that joins again assigns again. If topics have changed meanwhile, only its result shows that,
+    /// because the leader now believes that it has handled the change.
+    fn is_outdated_by(&self, sender: &str, assignments: &BTreeMap<&str, &[u8]>) -> bool {
+        let is_held = self.members.get(sender).is_some_and(|member| member.is_held);
+        if !is_held || sender != self.leader || assignments.is_empty() {
+            return false;
+        }
+        let current = self.members.values().map(|member| &member.assignment[..]);
+        assignment::union(&self.protocol_type, current)
+            != assignment::union(&self.protocol_type, assignments.values().copied())
     }
 
     /// Removes members, given by member id and instance id. An instance id alone is enough.
@@ -254,8 +271,13 @@ impl Group {
 
     /// Removes all members. They join again, and continue at the committed offsets.
     pub fn dismiss_members(&mut self, now: Duration) {
-        self.remove_consumers(|_, _| true);
-        if self.evict(|_| true) {
+        self.dismiss_principals(|_| true, now);
+    }
+
+    /// Removes the members of some principals.
+    pub fn dismiss_principals(&mut self, which: impl Fn(&str) -> bool, now: Duration) {
+        self.remove_consumers(|_, member| which(&member.subscription.principal));
+        if self.evict(|member| which(&member.profile.principal)) {
             self.begin_rebalance(now);
             self.advance(now);
         }
@@ -320,7 +342,9 @@ impl Group {
         }
         let answers: Vec<Joined> = present.iter().map(|id| self.joined(id, &self.leader)).collect();
         for member in self.members.values_mut() {
-            (member.assignment, member.newcomer) = (Bytes::new(), false);
+            member.assignment = Bytes::new();
+            member.newcomer = false;
+            member.is_held = false;
         }
         for answer in answers {
             if let Some(member) = self.members.get_mut(&answer.member) {

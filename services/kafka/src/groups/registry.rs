@@ -2,12 +2,20 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem,
     time::Duration,
 };
 
 use kafka_protocol::ResponseError as Error;
 
-use super::{Answer, access::User, group::Group, idleness::Idleness, stored::StoredGroup};
+use super::{
+    Answer,
+    access::User,
+    charges::{Charges, Freed, Ledger, Payers},
+    group::{GROUP_BYTES, Group},
+    idleness::Idleness,
+    stored::StoredGroup,
+};
 
 pub const MAX_GROUP_BYTES: usize = 8 << 20;
 /// For all groups of a log.
@@ -23,11 +31,43 @@ pub struct Time {
     pub unix_ms: u64,
 }
 
+/// What keeps a group from growing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// [`MAX_GROUP_BYTES`].
+    Group,
+    /// The tenant's share of [`MAX_LOG_BYTES`].
+    Share,
+    /// What the tenant's storage quota allows in one log.
+    Quota { bytes: usize },
+}
+
+/// By how much a user may grow a group.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    pub bytes: usize,
+    /// The tightest one.
+    pub limit: Limit,
+}
+
+struct Entry {
+    group: Group,
+    /// What [`Registry::bytes`] counts for it.
+    bytes: usize,
+    charges: Charges,
+}
+
+impl Entry {
+    fn new(group: Group) -> Self {
+        Self { group, bytes: 0, charges: Charges::default() }
+    }
+}
+
 #[derive(Default)]
 pub struct Registry {
-    /// Each with the bytes that `bytes` counts for it.
-    groups: BTreeMap<String, (Group, usize)>,
+    groups: BTreeMap<String, Entry>,
     bytes: usize,
+    ledger: Ledger,
     unstored: BTreeSet<String>,
     /// Counts the changes that have to be stored.
     revision: u64,
@@ -37,8 +77,8 @@ impl Registry {
     pub fn restore(stored: BTreeMap<String, StoredGroup>, time: Time) -> Self {
         let mut registry = Self::default();
         for (name, group) in stored {
-            registry.groups.insert(name.clone(), (Group::restore(group, time.running), 0));
-            registry.settle(&name, time);
+            registry.groups.insert(name.clone(), Entry::new(Group::restore(group, time.running)));
+            registry.settle(&name, None, Freed::Kept, time);
         }
         registry
     }
@@ -52,12 +92,17 @@ impl Registry {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Group)> {
-        self.groups.iter().map(|(name, (group, _))| (name, group))
+        self.groups.iter().map(|(name, entry)| (name, &entry.group))
     }
 
     /// For the gateway itself.
     pub fn get(&self, name: &str) -> Option<&Group> {
-        self.groups.get(name).map(|(group, _)| group)
+        self.groups.get(name).map(|entry| &entry.group)
+    }
+
+    /// Whether the tenant pays for a part of the group.
+    pub fn is_charged_to(&self, name: &str, tenant: &str) -> bool {
+        self.groups.get(name).is_some_and(|entry| entry.charges.include(tenant))
     }
 
     pub fn view(&self, name: &str, user: User<'_>) -> Answer<Option<&Group>> {
@@ -69,12 +114,32 @@ impl Registry {
 
     /// For everything that neither has to be stored nor changes the group's size.
     pub fn find(&mut self, name: &str, user: User<'_>) -> Answer<Option<&mut Group>> {
-        match self.groups.get_mut(name) {
-            Some((group, _)) if !user.may_enter(name, group) => {
-                Err(Error::GroupAuthorizationFailed)
-            }
-            found => Ok(found.map(|(group, _)| group)),
-        }
+        let group = self.groups.get_mut(name).map(|entry| &mut entry.group);
+        let is_allowed = match &group {
+            Some(group) => user.may_enter(name, group),
+            None => user.may_change(name),
+        };
+        if is_allowed { Ok(group) } else { Err(Error::GroupAuthorizationFailed) }
+    }
+
+    pub fn capacity(&self, name: &str, user: User<'_>) -> Capacity {
+        let entry = self.groups.get(name);
+        let spare_bytes = entry.map_or(0, |entry| entry.charges.spare_bytes(user.tenant));
+        let held_bytes = self.ledger.bytes_of(user.tenant);
+        let share = quorate_budget::allowance(MAX_LOG_BYTES, self.ledger.total_bytes(), held_bytes);
+        let by_quota = user.quota_bytes.map(|bytes| Capacity {
+            bytes: spare_bytes + bytes.saturating_sub(held_bytes),
+            limit: Limit::Quota { bytes },
+        });
+        let by_share = Capacity { bytes: spare_bytes + share, limit: Limit::Share };
+        let by_size = Capacity {
+            bytes: MAX_GROUP_BYTES.saturating_sub(entry.map_or(0, |entry| entry.bytes)),
+            limit: Limit::Group,
+        };
+        let all = by_quota.into_iter().chain([by_share, by_size]);
+        let tightest = all.min_by_key(|capacity| capacity.bytes).unwrap_or(by_size);
+        let creation_bytes = if entry.is_none() { name.len() + GROUP_BYTES } else { 0 };
+        Capacity { bytes: tightest.bytes.saturating_sub(creation_bytes), ..tightest }
     }
 
     /// Changes a group, which is empty if it didn't exist. `change` also gets the bytes by which it may grow.
@@ -89,25 +154,37 @@ impl Registry {
             return Err(Error::InvalidGroupId);
         }
         self.find(name, user)?;
-        let (group, counted) = self.groups.entry(name.to_owned()).or_default();
-        let own = if *counted == 0 { name.len() + group.bytes() } else { *counted };
-        let limit = MAX_GROUP_BYTES.min(MAX_LOG_BYTES.saturating_sub(self.bytes - *counted));
-        let answer = change(group, limit.saturating_sub(own));
-        self.settle(name, time);
+        let capacity = self.capacity(name, user);
+        let entry = self.groups.entry(name.to_owned()).or_insert_with(|| {
+            let idleness = Idleness::beginning_at(time);
+            Entry::new(Group { payers: Payers::new(user.tenant), idleness, ..Group::default() })
+        });
+        let answer = change(&mut entry.group, capacity.bytes);
+        entry.group.note_change(time);
+        self.settle(name, Some(user), Freed::Kept, time);
         answer
+    }
+
+    /// Lets the gateway itself remove parts of a group. That doesn't count as a use.
+    pub fn prune(&mut self, name: &str, freed: Freed, time: Time, prune: impl FnOnce(&mut Group)) {
+        if let Some(entry) = self.groups.get_mut(name) {
+            prune(&mut entry.group);
+            self.settle(name, None, freed, time);
+        }
     }
 
     /// Keeps a group from expiring.
     pub fn note_use(&mut self, name: &str, time: Time) {
-        if let Some((group, _)) = self.groups.get_mut(name) {
-            group.note_use(time);
-            self.settle(name, time);
+        if let Some(entry) = self.groups.get_mut(name) {
+            entry.group.note_use(time);
+            entry.group.note_change(time);
+            self.settle(name, None, Freed::Kept, time);
         }
     }
 
     pub fn delete(&mut self, name: &str) {
-        if let Some((_, counted)) = self.groups.remove(name) {
-            self.bytes -= counted;
+        if self.groups.contains_key(name) {
+            self.remove(name);
             self.mark(name);
         }
     }
@@ -115,9 +192,11 @@ impl Registry {
     pub fn tick(&mut self, time: Time) {
         let mut touched = Vec::new();
         let mut idle = Vec::new();
-        for (name, (group, _)) in &mut self.groups {
+        for (name, Entry { group, charges, .. }) in &mut self.groups {
             let pending = group.pending.len();
             group.tick(time.running);
+            group.note_change(time);
+            self.ledger.expire_peaks(charges, time.running);
             if group.changed || group.pending.len() != pending {
                 touched.push(name.clone());
             } else if group.count_idleness(time) {
@@ -128,35 +207,45 @@ impl Registry {
             self.mark(&name);
         }
         for name in touched {
-            self.settle(&name, time);
+            self.settle(&name, None, Freed::Kept, time);
         }
     }
 
     /// Takes the groups that have changed, and with `all` also the others. `None`: the group was deleted.
     pub fn take_unstored(&mut self, all: bool) -> Vec<(String, Option<StoredGroup>)> {
-        let mut names = std::mem::take(&mut self.unstored);
+        let mut names = mem::take(&mut self.unstored);
         if all {
             names.extend(self.groups.keys().cloned());
         }
         let store = |name: String| {
-            let stored = self.groups.get(&name).map(|(group, _)| group.store());
+            let stored = self.get(&name).map(Group::store);
             (name, stored)
         };
         names.into_iter().map(store).collect()
     }
 
-    fn settle(&mut self, name: &str, time: Time) {
-        let Some((group, counted)) = self.groups.get_mut(name) else { return };
-        let (vacant, changed) = (group.is_vacant(), std::mem::take(&mut group.changed));
-        let bytes = if vacant { 0 } else { name.len() + group.bytes() };
-        self.bytes = self.bytes - std::mem::replace(counted, bytes) + bytes;
-        if changed {
-            group.used_ms = time.unix_ms;
-            group.idleness = Idleness::beginning_at(time);
+    /// Accounts for what `user`, or the gateway itself, has done to a group.
+    fn settle(&mut self, name: &str, user: Option<User<'_>>, freed: Freed, time: Time) {
+        let Some(entry) = self.groups.get_mut(name) else { return };
+        let has_changed = mem::take(&mut entry.group.changed);
+        let bytes = name.len() + entry.group.bytes();
+        if entry.group.is_vacant() {
+            self.remove(name);
+        } else if has_changed || bytes != entry.bytes {
+            self.bytes = self.bytes - mem::replace(&mut entry.bytes, bytes) + bytes;
+            let bill = entry.group.bill(name.len() + GROUP_BYTES, user);
+            assert_eq!(bill.values().sum::<usize>(), bytes, "every byte of a group has a payer");
+            self.ledger.charge(&mut entry.charges, bill, freed, time.running);
+        }
+        if has_changed {
             self.mark(name);
         }
-        if vacant {
-            self.groups.remove(name);
+    }
+
+    fn remove(&mut self, name: &str) {
+        if let Some(entry) = self.groups.remove(name) {
+            self.bytes -= entry.bytes;
+            self.ledger.cancel(entry.charges);
         }
     }
 

@@ -10,7 +10,10 @@ use bytes::{Buf, Bytes};
 use prost::{DecodeError, Message};
 use quorate_client::{MAX_RECORD_BYTES, Record};
 
-use super::group::{CONSUMER, ENTRY_BYTES};
+use super::{
+    charges::Kind,
+    group::{CONSUMER, ENTRY_BYTES},
+};
 
 /// Leaves space for the key.
 const PIECE_BYTES: usize = MAX_RECORD_BYTES / 2;
@@ -53,6 +56,26 @@ pub struct StoredGroup {
     /// How long coordinators have seen it unused, at least. A gateway of 0.9.0 drops this when it stores the group.
     #[prost(uint64, tag = "21")]
     pub idle_ms: u64,
+    /// The tenant that has created it. A gateway of 0.9.0 drops this and the following fields too.
+    #[prost(string, tag = "22")]
+    pub payer: String,
+    #[prost(message, repeated, tag = "23")]
+    pub other_payers: Vec<StoredPayer>,
+    #[prost(bool, tag = "24")]
+    pub needs_rule: bool,
+    #[prost(bool, tag = "25")]
+    pub is_claimed: bool,
+}
+
+/// The tenant that has added a part to another's group.
+#[derive(Clone, PartialEq, Message)]
+pub struct StoredPayer {
+    #[prost(enumeration = "Kind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: String,
+    #[prost(string, tag = "3")]
+    pub payer: String,
 }
 
 /// The leader epoch in which a group last used each partition of a topic.

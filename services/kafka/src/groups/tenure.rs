@@ -14,7 +14,7 @@ use super::{
     Answer,
     access::User,
     coordinator::Coordinator,
-    deletion, handover,
+    expiry, handover,
     names::{self, LOGS},
     unrecorded::Searches,
 };
@@ -140,6 +140,9 @@ pub(super) fn user(call: &Call) -> User<'_> {
         principal: &caller.principal,
         administrator: caller.administrator,
         rights: &caller.rights,
+        exclusive: &call.gateway.exclusive,
+        tenant: caller.tenant.name(),
+        quota_bytes: caller.tenant.shard_bytes(),
     }
 }
 
@@ -201,6 +204,6 @@ async fn serve(gateway: &Gateway, index: usize) -> quorate_client::Result<()> {
         () = ticks => Ok(()),
         never = confirmations => never,
         never = handover::keep_standbys(gateway, home, index, &coordinator) => match never {},
-        never = deletion::keep_expiring(gateway, &coordinator) => match never {},
+        never = expiry::keep_expiring(gateway, &coordinator) => match never {},
     }
 }

@@ -8,7 +8,8 @@ use std::{
 use kafka_protocol::{
     ResponseError::{self, *},
     messages::{
-        ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ListGroupsRequest,
+        ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
+        ConsumerGroupHeartbeatResponse, ListGroupsRequest,
         consumer_group_describe_response::DescribedGroup,
         consumer_group_heartbeat_request::TopicPartitions,
     },
@@ -62,6 +63,17 @@ impl Consumer {
         // Only in version 0 does the coordinator choose the id.
         let version = i16::from(!self.member.id.is_empty());
         let answer = self.member.call(version, &self.request(), |answer| answer.error_code)?;
+        Ok(self.adopt(answer))
+    }
+
+    /// Like [`Self::heartbeat`], but a temporary error is returned too.
+    pub fn heartbeat_once(&mut self) -> Result<Vec<i32>, ResponseError> {
+        let request = self.request();
+        let answer = self.member.connection.call(1, &request);
+        result(answer.error_code).map(|()| self.adopt(answer))
+    }
+
+    fn adopt(&mut self, answer: ConsumerGroupHeartbeatResponse) -> Vec<i32> {
         assert!(answer.heartbeat_interval_ms > 0);
         self.member.id = answer.member_id.unwrap();
         self.member.generation = answer.member_epoch;
@@ -73,7 +85,7 @@ impl Consumer {
             });
             self.owned = topics.collect();
         }
-        Ok(self.owned.iter().flat_map(|topic| topic.partitions.clone()).collect())
+        self.owned.iter().flat_map(|topic| topic.partitions.clone()).collect()
     }
 
     /// Sends heartbeats until it has this many partitions. A slow lookup of topics delays them.

@@ -9,23 +9,59 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    kafka::{harness::Gateway, security::log_in},
+    kafka::{
+        harness::{Connection, Gateway},
+        security::log_in,
+    },
 };
+
+/// A secured cluster with [`TOPIC`], and a gateway that may see none of the topics.
+pub struct Secured {
+    pub gateway: Gateway,
+    pub cluster: Cluster,
+}
+
+fn add_principal(cluster: &Cluster, name: &str, options: &[&str]) -> String {
+    cluster.ok(&[&["access", "add", name], options].concat());
+    cluster.ok(&["access", "token", name]).trim().to_owned()
+}
+
+impl Secured {
+    /// `allowed` has further options for the gateway's principal.
+    pub fn start(id: &str, allowed: &[&str]) -> Self {
+        let cluster = Cluster::secured_as(id, 1);
+        let file = cluster.path("kafka.token");
+        let own_logs = ["--allow", "read,append,create,fence,trim,configure:_kafka/*"];
+        let token = add_principal(&cluster, "kafka", &[&own_logs, allowed].concat());
+        std::fs::write(&file, token).unwrap();
+        let options = ["--token-file", file.to_str().unwrap(), "--kafka-session-timeout", "30m"];
+        let gateway = Gateway::start(&cluster, &options);
+        cluster.ok(&["log", "create", TOPIC]);
+        Self { gateway, cluster }
+    }
+
+    /// Adds a principal with these options of `access add`.
+    pub fn token(&self, name: &str, options: &[&str]) -> String {
+        add_principal(&self.cluster, name, options)
+    }
+
+    pub fn connect(&self, name: &str, token: &str) -> Connection {
+        log_in(&self.gateway, name, token).unwrap()
+    }
+
+    pub fn log_in_with(&self, name: &str, options: &[&str]) -> Connection {
+        self.connect(name, &self.token(name, options))
+    }
+
+    pub fn log_in(&self, name: &str, rule: &str) -> Connection {
+        self.log_in_with(name, &["--allow", rule])
+    }
+}
 
 #[test]
 fn a_migrated_group_admits_its_application_and_a_monitor_but_no_stranger() {
-    let cluster = Cluster::secured_as("6a1f3c52-8d47-4b90-a3e6-2c9b5d7e0f14", 1);
-    let token = |name: &str, rule: &str| {
-        cluster.ok(&["access", "add", name, "--allow", rule]);
-        cluster.ok(&["access", "token", name]).trim().to_owned()
-    };
-    let file = cluster.path("kafka.token");
-    std::fs::write(&file, token("kafka", "read,append,create,fence,trim,configure:_kafka/*"))
-        .unwrap();
-    let options = ["--token-file", file.to_str().unwrap(), "--kafka-session-timeout", "30m"];
-    let gateway = Gateway::start(&cluster, &options);
-    cluster.ok(&["log", "create", TOPIC]);
-    let connect = |name: &str, rule: &str| log_in(&gateway, name, &token(name, rule)).unwrap();
+    let secured = Secured::start("6a1f3c52-8d47-4b90-a3e6-2c9b5d7e0f14", &[]);
+    let connect = |name: &str, rule: &str| secured.log_in(name, rule);
     let mut mover = Member::new(connect("mover", "read:*"), GROUP);
     let mut monitor = Consumer::new(connect("monitor", "view:orders/#"), "monitor");
     let mut stranger = Consumer::new(connect("stranger", "read:x"), "stranger");
@@ -33,12 +69,14 @@ fn a_migrated_group_admits_its_application_and_a_monitor_but_no_stranger() {
 
     assert_eq!(stranger.heartbeat(), Err(TopicAuthorizationFailed));
     mover.commit(9, &[(0, 7, "")]).unwrap();
-    assert_eq!(monitor.member.commit(9, &[(0, 8, "")]), Err(UnknownMemberId));
     monitor.member.generation = -1;
-    assert_eq!(monitor.member.commit(9, &[(0, 8, "")]), Err(TopicAuthorizationFailed));
+    assert_eq!(monitor.member.commit(9, &[(0, 8, "")]), Err(GroupAuthorizationFailed));
     let mut unused = Member::new(connect("viewer", "view:orders/#"), "unused");
-    assert_eq!(unused.commit(9, &[(0, 8, "")]), Err(TopicAuthorizationFailed));
-    assert!(!unused.is_listed(5), "a refused commit creates no group");
+    assert_eq!(unused.commit(9, &[(0, 8, "")]), Err(GroupAuthorizationFailed));
+    assert_eq!(unused.join(9, b"no topics").err(), Some(GroupAuthorizationFailed));
+    secured.gateway.await_line("the principal may only view");
+    assert_eq!(unused.offset(), -1);
+    assert!(!unused.is_listed(5), "a viewer creates no group");
     assert_eq!(monitor.member.delete(2), Err(GroupAuthorizationFailed));
     assert_eq!(billing.await_partitions(1), [0]);
     assert_eq!(billing.member.offset(), 7);
@@ -60,4 +98,29 @@ fn a_migrated_group_admits_its_application_and_a_monitor_but_no_stranger() {
 
     let mut named = Member::new(connect("named", &format!("view:kafka:{GROUP}")), GROUP);
     assert_eq!(&*named.describe(6).unwrap().group_state, "Stable");
+}
+
+#[test]
+fn a_rule_to_own_a_group_locks_out_the_principal_that_has_it() {
+    let secured = Secured::start("3e8a5d21-6c7f-4a09-8b14-9d2f0c5e7a63", &["--allow", "observe"]);
+    let mut reports = Member::new(secured.log_in("reports", "read:orders"), GROUP);
+    reports.join(7, SUBSCRIPTION).unwrap();
+    reports.sync(5, b"").unwrap();
+    reports.commit(8, &[(0, 3, "")]).unwrap();
+
+    let rules = ["--allow", "read:orders", "--allow", "own:kafka:*"];
+    let mut billing = Consumer::new(secured.log_in_with("billing", &rules), "billing");
+    secured.cluster.wait("the rule", |_| reports.heartbeat(4) == Err(GroupAuthorizationFailed));
+    assert_eq!(reports.commit(8, &[(0, 4, "")]), Err(GroupAuthorizationFailed));
+    assert_eq!(billing.await_partitions(1), [0], "the classic member is gone");
+
+    reports.id = billing.member.id.clone();
+    let refusals =
+        [reports.leave(5).err(), reports.delete(2).err(), reports.delete_offset(0).err()];
+    assert_eq!(refusals, [Some(GroupAuthorizationFailed); 3]);
+    assert_eq!(reports.offset(), 3);
+    assert_eq!(reports.describe(6).unwrap().members.len(), 1);
+    let mut unborn = Member::new(reports.connection, "1234");
+    assert_eq!(unborn.join(7, SUBSCRIPTION).err(), Some(GroupAuthorizationFailed));
+    secured.gateway.await_line("allow the principal to own kafka:1234");
 }

@@ -2,21 +2,28 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::{
     ResponseError::{self, *},
-    messages::OffsetFetchResponse,
+    messages::{
+        JoinGroupRequest, OffsetFetchResponse, SyncGroupRequest,
+        sync_group_request::SyncGroupRequestAssignment,
+    },
 };
 
 use super::{
     client::Producer,
     faults::{commit_half, unblock},
-    start, values,
+    staging_logs, start, values,
 };
 use crate::{
     cluster::Cluster,
-    kafka::groups::{
-        client::{Member, SUBSCRIPTION},
-        consumers::Consumer,
+    kafka::{
+        groups::{
+            client::{Member, SUBSCRIPTION},
+            consumers::Consumer,
+        },
+        harness::topic,
     },
 };
 
@@ -107,49 +114,98 @@ fn a_new_member_gets_its_partitions_only_after_the_commit_is_published() {
     assert_eq!(stable(&mut new, 0), Ok(2));
 }
 
+/// A classic consumer's assignment of one partition of `orders`.
+fn assignment(index: i32) -> Bytes {
+    [SUBSCRIPTION, &1_i32.to_be_bytes(), &index.to_be_bytes()].concat().into()
+}
+
 #[test]
-fn a_rebalance_aborts_the_open_transaction_of_a_member_that_has_left() {
+fn a_classic_member_waits_only_for_its_own_partitions_and_nobody_is_fenced() {
     let cluster = Cluster::of(1);
     let gateway = start(&cluster);
     let mut old = join(Member::new(gateway.connect(), "readers"));
     let mut producer = Producer::start(gateway.connect(), "copier");
-    producer.write(&["out"], "zombie");
+    producer.write(&["out/1"], "result");
     producer.send_offset(&old, 0, 2).unwrap();
-
     // A member doesn't wait for its own transaction.
-    let mut old_again = join(old.on(gateway.connect()));
-    assert_eq!(producer.state(), "Ongoing");
-    old_again.leave(4).unwrap();
-    assert_eq!(old.heartbeat(4), Err(UnknownMemberId));
+    old = join(old);
+    old.leave(4).unwrap();
 
-    let mut new = join(Member::new(gateway.connect(), "readers"));
-    assert_eq!(stable(&mut new, 0), Ok(-1));
-    assert_eq!(producer.commit(), Err(ProducerFenced));
-    assert_eq!(values(&cluster, "out"), "");
-    gateway.await_line("its member has left");
+    // The leader's session is short, so that its SyncGroup soon times out.
+    let mut leader = Member::new(gateway.connect(), "readers");
+    let mut other = Member::new(gateway.connect(), "readers");
+    let join_request =
+        |member: &Member| member.join_request(SUBSCRIPTION).with_session_timeout_ms(6000);
+    let joined = leader.connection.call(3, &join_request(&leader));
+    leader.id = joined.member_id;
+    other.connection.send(3, &other.join_request(SUBSCRIPTION));
+    cluster.wait("the second member", |_| leader.describe(5).unwrap().members.len() == 2);
+    leader.generation = leader.connection.call(3, &join_request(&leader)).generation_id;
+    let joined = other.connection.receive::<JoinGroupRequest>();
+    other.id = joined.member_id;
+    other.generation = joined.generation_id;
+    let assignments = [(&leader, 0), (&other, 1)].map(|(member, index)| {
+        SyncGroupRequestAssignment::default()
+            .with_member_id(member.id.clone())
+            .with_assignment(assignment(index))
+    });
+    let sync = SyncGroupRequest::default()
+        .with_group_id(leader.group.clone())
+        .with_member_id(leader.id.clone())
+        .with_generation_id(leader.generation)
+        .with_assignments(assignments.into());
+    leader.connection.send(3, &sync);
+    assert_eq!(other.sync(5, b""), Ok(assignment(1)));
+    let held = leader.connection.receive::<SyncGroupRequest>();
+    assert_eq!(held.error_code, RebalanceInProgress.code());
+
+    assert_eq!(leader.connection.call(3, &join_request(&leader)).generation_id, other.generation);
+    leader.connection.send(3, &sync);
+    assert_eq!(other.heartbeat(4), Ok(()), "there is no rebalance");
+    assert_eq!(producer.commit(), Ok(()));
+    // On a slow machine, this request has timed out too.
+    leader.connection.receive::<SyncGroupRequest>();
+    assert_eq!(leader.connection.call(3, &sync).assignment, assignment(0));
+    assert_eq!(stable(&mut other, 0), Ok(2));
 }
 
 #[test]
-fn a_rebalance_aborts_a_transaction_that_outlasts_the_rebalance_timeout() {
+fn a_write_to_a_changelog_holds_its_task_until_the_transaction_ends() {
     let cluster = Cluster::of(1);
     let gateway = start(&cluster);
+    gateway.connect().create_topic("store-changelog", 2, &[]);
+    let mut member = Consumer::new(gateway.connect(), "new");
     let mut producer = Producer::start(gateway.connect(), "copier");
-    let mut member = Member::new(gateway.connect(), "readers");
-    producer.send_offset(&member, 0, 2).unwrap();
+    producer.write(&["store-changelog/1"], "state");
+    gateway.connect().create_topic("unrelated", 1, &[]);
+    let tool = Member::new(gateway.connect(), &member.member.group);
+    producer.add_group(&tool).unwrap();
+    let mut request = producer.offset_request(&tool, 0, 2);
+    request.topics[0].name = topic("unrelated");
+    producer.call(3, &request, |answer| answer.topics[0].partitions[0].error_code).unwrap();
 
-    let request = member.join_request(SUBSCRIPTION).with_rebalance_timeout_ms(3000);
-    cluster.wait("an assignment", |_| {
-        let request = request.clone().with_member_id(member.id.clone());
-        // On a slow machine, the member can miss its own timeout.
-        let Ok(joined) = member.call(3, &request, |answer| answer.error_code) else {
-            member.id = Default::default();
-            return false;
-        };
-        (member.id, member.generation) = (joined.member_id, joined.generation_id);
-        member.sync(5, b"all").is_ok()
-    });
-    assert_eq!(producer.commit(), Err(ProducerFenced));
-    gateway.await_line("it has outlasted the rebalance timeout");
+    assert_eq!(member.await_partitions(1), [0]);
+    assert_eq!(member.heartbeat_once(), Ok(vec![0]));
+    producer.abort().unwrap();
+    assert_eq!(member.await_partitions(2), [0, 1]);
+}
+
+#[test]
+fn an_unreadable_row_holds_only_the_partitions_for_which_its_id_has_sent_offsets() {
+    let cluster = Cluster::of(1);
+    let gateway = start(&cluster);
+    let mut member = Consumer::new(gateway.connect(), "new");
+    let mut tool = Member::new(gateway.connect(), &member.member.group);
+    let mut producer = Producer::start(gateway.connect(), "copier");
+    producer.write(&["out"], "result");
+    producer.send_offset(&tool, 1, 2).unwrap();
+    let staging = staging_logs(&cluster).remove(0);
+    let (table, _) = staging.rsplit_once('/').unwrap();
+    cluster.ok(&["put", table, "id/copier", "garbage"]);
+
+    assert_eq!(member.await_partitions(1), [0]);
+    assert_eq!([stable(&mut tool, 0), stable(&mut tool, 1)], [Ok(-1), Err(UnstableOffsetCommit)]);
+    gateway.await_line("holds back the partitions");
 }
 
 #[test]
@@ -167,12 +223,12 @@ fn a_member_of_the_consumer_protocol_waits_for_the_transaction_of_the_previous_o
     assert_eq!(old.await_partitions(1), [0]);
     assert_eq!(old.heartbeat(), Ok(vec![0]));
 
-    std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| (new.await_partitions(1), values(&cluster, "out")));
-        std::thread::sleep(3 * MOMENT);
-        producer.commit().unwrap();
-        assert_eq!(waiting.join().unwrap(), (vec![1], "result".to_owned()));
-    });
+    for _ in 0..3 {
+        assert_eq!(new.heartbeat_once(), Ok(vec![]));
+    }
+    producer.commit().unwrap();
+    assert_eq!(new.await_partitions(1), [1]);
+    assert_eq!(values(&cluster, "out"), "result");
     assert_eq!(stable(&mut new.member, 1), Ok(2));
     assert_eq!(producer.send_offset(&before, 1, 3), Err(IllegalGeneration));
 }

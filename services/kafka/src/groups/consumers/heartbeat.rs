@@ -10,7 +10,7 @@ use std::{
 use kafka_protocol::ResponseError as Error;
 
 use super::{
-    Consumer, Consumers, Details, Held, Lookup, PARTITION_BYTES, Partitions, Resolved,
+    Consumer, Consumers, Details, Held, Lookup, PARTITION_BYTES, PartitionId, Partitions, Resolved,
     Subscription, assignors::Assignor,
 };
 use crate::{
@@ -45,6 +45,16 @@ pub struct Heartbeat {
     pub assignor: Option<Assignor>,
     /// The partitions that the member works on.
     pub owned: Option<Partitions>,
+    /// Not a part of the request. If the group lists transactional ids, the member can gain only these partitions.
+    pub cleared: Cleared,
+}
+
+/// Partitions that no member held, and for which no transaction was found after that.
+#[derive(Clone, Debug, Default)]
+pub struct Cleared {
+    /// The group's epoch at that time. In a later one, they may have had another owner meanwhile.
+    pub epoch: i32,
+    pub partitions: Partitions,
 }
 
 /// The answer to a heartbeat.
@@ -279,7 +289,12 @@ impl Group {
         if let Some(resolved) = resolved {
             self.consumers.subscriptions.insert(subscription.clone(), resolved);
         }
-        let member = former.and_then(|id| self.consumers.members.remove(id)).unwrap_or_default();
+        let mut member =
+            former.and_then(|id| self.consumers.members.remove(id)).unwrap_or_default();
+        if former != Some(heartbeat.member.as_str()) && !self.transactions.is_empty() {
+            // A static member's successor waits for transactions like any other new owner.
+            member.assigned.clear();
+        }
         self.changed |= heartbeat.epoch == JOIN_EPOCH || member.details != details;
         let member = Consumer {
             details,
@@ -344,7 +359,12 @@ impl Group {
             self.raise_epoch();
         }
         let epoch = self.generation;
-        let has_gained = !is_revoking && self.consumers.grant(id, epoch);
+        let cleared = &heartbeat.cleared;
+        let has_transactions = !self.transactions.is_empty();
+        let is_cleared = |partition: &PartitionId| {
+            !has_transactions || (cleared.epoch == epoch && cleared.partitions.contains(partition))
+        };
+        let has_gained = !is_revoking && self.consumers.grant(id, epoch, is_cleared);
         let enters_epoch = has_released || has_gained || heartbeat.epoch == JOIN_EPOCH;
         let member = self.consumer(id);
         if enters_epoch && member.epoch != epoch {

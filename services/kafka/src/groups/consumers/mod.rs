@@ -7,11 +7,13 @@
 //! |---|---|
 //! | `heartbeat` | joining, leaving, and one member's steps towards its target |
 //! | `subscription` | what members ask for, and the topics that this means |
+//! | `pattern` | regular expressions in RE2's syntax |
 //! | `assignors` | computing the targets |
 //! | `stored` | the stored form, which gateways of 0.8.0 leave intact |
 
 pub mod assignors;
 mod heartbeat;
+mod pattern;
 mod stored;
 mod subscription;
 
@@ -26,11 +28,16 @@ use uuid::Uuid;
 
 use self::assignors::{Assignor, Candidate};
 pub use self::{
-    heartbeat::{Beat, Heartbeat, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH},
+    heartbeat::{Beat, Cleared, Heartbeat, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH},
+    pattern::compile,
     stored::PROTOCOL_TYPE,
-    subscription::{Lookup, Resolved, Subscription, Topic, compile},
+    subscription::{Lookup, Resolved, Subscription, Topic},
 };
-use super::{Answer, group::ENTRY_BYTES};
+use super::{
+    Answer,
+    charges::{Kind, Part},
+    group::ENTRY_BYTES,
+};
 
 /// An estimate of the memory of a partition in one of a member's sets.
 const PARTITION_BYTES: usize = 32;
@@ -153,11 +160,21 @@ impl Consumers {
         }
     }
 
-    pub fn bytes(&self) -> usize {
-        let members = self.members.iter().map(|(id, member)| member.bytes(id));
+    /// An estimate of its memory.
+    pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
+        let members = self.members.iter().map(|(id, it)| (&it.subscription, it.bytes(id)));
         let subscriptions = self.subscriptions.iter();
-        let subscriptions = subscriptions.map(|(wanted, found)| wanted.bytes() + found.bytes());
-        members.chain(subscriptions).sum()
+        let subscriptions = subscriptions.map(|(it, found)| (it, it.bytes() + found.bytes()));
+        members.chain(subscriptions).map(|(subscription, bytes)| Part {
+            kind: Kind::Members,
+            name: &subscription.principal,
+            bytes,
+        })
+    }
+
+    /// The principal of one of the members.
+    pub fn any_principal(&self) -> Option<&str> {
+        self.subscriptions.keys().next().map(|subscription| subscription.principal.as_str())
     }
 
     /// A commit can cross the answer that raises its member's epoch. It is still valid for the partitions that the
@@ -191,18 +208,24 @@ impl Consumers {
         found.map(|(id, _)| id)
     }
 
-    /// Gives a member the partitions of its target that nobody holds, and returns whether there were any.
-    fn grant(&mut self, id: &str, epoch: i32) -> bool {
-        let member = &self.members[id];
+    /// The partitions of a member's target that nobody holds.
+    pub fn free_for(&self, id: &str) -> Partitions {
+        let Some(member) = self.members.get(id) else { return Partitions::new() };
         let missing = member.target.iter().filter(|wanted| !member.assigned.contains_key(wanted));
         let mut free: Partitions = missing.copied().collect();
-        if free.is_empty() {
-            return false;
+        if !free.is_empty() {
+            for partition in self.members.values().flat_map(Consumer::held) {
+                free.remove(partition);
+            }
         }
-        for partition in self.members.values().flat_map(Consumer::held) {
-            free.remove(partition);
-        }
-        let member = self.members.get_mut(id).expect("the member was found above");
+        free
+    }
+
+    /// Gives a member its free partitions that `is_cleared` accepts, and returns whether there were any.
+    fn grant(&mut self, id: &str, epoch: i32, is_cleared: impl Fn(&PartitionId) -> bool) -> bool {
+        let mut free = self.free_for(id);
+        free.retain(is_cleared);
+        let member = self.members.get_mut(id).expect("the sender is a member");
         member.assigned.extend(free.iter().map(|partition| (*partition, epoch)));
         !free.is_empty()
     }

@@ -2,18 +2,15 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use kafka_protocol::ResponseError::InvalidRegularExpression;
-use regex::bytes::{Regex, RegexBuilder};
 use uuid::Uuid;
 
-use crate::{groups::group::ENTRY_BYTES, refusal::Refusal};
+use crate::groups::group::ENTRY_BYTES;
 
 /// How soon a group notices new topics and partitions. It is no shorter than the time for which topics are cached, so
 /// that a lookup never returns an older state than the one before it.
 const REFRESH: Duration = Duration::from_secs(5);
 /// A regular expression needs a list of all topics.
 const PATTERN_REFRESH: Duration = Duration::from_secs(10);
-const MAX_COMPILED_BYTES: usize = 4 << 20;
 const TOPIC_BYTES: usize = 64;
 const LENGTH_BYTES: usize = 4;
 
@@ -85,43 +82,4 @@ impl Resolved {
     pub fn bytes(&self) -> usize {
         self.topics.iter().map(|topic| TOPIC_BYTES + topic.name.len()).sum()
     }
-}
-
-/// A regular expression in RE2's syntax, which has to match a topic's whole name. Matching takes linear time.
-pub fn compile(pattern: &str) -> Result<Regex, Refusal> {
-    let build = |pattern: &str| {
-        // Topics' names are ASCII.
-        let built =
-            RegexBuilder::new(pattern).unicode(false).size_limit(MAX_COMPILED_BYTES).build();
-        built.map_err(|error| {
-            let reason = error.to_string();
-            let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            let message = format!("the regular expression is invalid ({reason}): {pattern:?}");
-            Refusal::new(InvalidRegularExpression, message)
-        })
-    };
-    let pattern = without_quotes(pattern);
-    // On its own first, because the parentheses around it could make `a)|(b` valid.
-    build(&pattern)?;
-    build(&format!("^(?:{pattern})$"))
-}
-
-/// Replaces `\Q…\E`, which RE2 has and the crate `regex` lacks, with escaped characters.
-fn without_quotes(pattern: &str) -> String {
-    let mut plain = String::new();
-    let mut rest = pattern;
-    while let Some((before, escaped)) = rest.split_once('\\') {
-        plain.push_str(before);
-        if let Some(quoted) = escaped.strip_prefix('Q') {
-            let (literal, after) = quoted.split_once("\\E").unwrap_or((quoted, ""));
-            plain.push_str(&regex::escape(literal));
-            rest = after;
-        } else {
-            let mut characters = escaped.chars();
-            plain.push('\\');
-            plain.extend(characters.next());
-            rest = characters.as_str();
-        }
-    }
-    plain + rest
 }

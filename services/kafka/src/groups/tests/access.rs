@@ -6,10 +6,10 @@ use bytes::BufMut;
 use kafka_protocol::ResponseError::GroupAuthorizationFailed;
 use quorate_client::{AccessRule, CallerRules};
 
-use super::{UNLIMITED, join};
+use super::{UNLIMITED, join, root};
 use crate::{
     groups::{Answer, access::User, group::Group, rebalance::Join, stored::StoredGroup},
-    security::Rights,
+    security::{Exclusive, Rights},
 };
 
 const NAME: &str = "billing";
@@ -18,6 +18,7 @@ const NOW: Duration = Duration::ZERO;
 struct Principal {
     name: &'static str,
     rights: Rights,
+    exclusive: Exclusive,
 }
 
 fn principal(name: &'static str, rules: &[&str]) -> Principal {
@@ -27,12 +28,23 @@ fn principal(name: &'static str, rules: &[&str]) -> Principal {
     };
     let rights = Rights::default();
     rights.update(Some(CallerRules { rules: rules.iter().map(rule).collect() }));
-    Principal { name, rights }
+    Principal { name, rights, exclusive: Exclusive::default() }
 }
 
 impl Principal {
     fn user(&self) -> User<'_> {
-        User { principal: self.name, administrator: false, rights: &self.rights }
+        User {
+            principal: self.name,
+            administrator: false,
+            rights: &self.rights,
+            exclusive: &self.exclusive,
+            ..root()
+        }
+    }
+
+    /// Some principal has a rule to own the group.
+    fn under_exclusive_rule(self) -> Self {
+        Self { exclusive: Exclusive::new(vec!["kafka:billing".to_owned()]), ..self }
     }
 
     /// Without a topic, it joins as a worker of Connect does.
@@ -142,6 +154,57 @@ fn a_rule_for_the_name_takes_the_group_and_reserves_it() {
 }
 
 #[test]
+fn a_reserved_group_admits_no_other_reader_unless_an_earlier_release_has_reserved_it() {
+    let billing = principal("billing", &["read:orders", "read:kafka:billing"]);
+    let mut group = Group::default();
+    app().joins(&mut group, Some("orders")).unwrap();
+    billing.joins(&mut group, Some("orders")).unwrap();
+    assert_eq!(members(&group), ["billing"]);
+    billing.consumes(&mut group, "orders");
+    assert_eq!(app().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
+    assert!(!app().user().may_use(NAME, &group) && app().user().may_view(NAME, &group));
+    assert!(principal("mover", &["read:*"]).user().may_use(NAME, &group));
+    assert!(principal("billing", &["read:orders"]).user().may_use(NAME, &group));
+
+    let mut old = Group::restore(StoredGroup { needs_rule: false, ..group.store() }, NOW);
+    app().joins(&mut old, Some("orders")).unwrap();
+    billing.joins(&mut old, Some("orders")).unwrap();
+    assert_eq!(members(&old), ["app", "billing"]);
+    billing.consumes(&mut old, "orders");
+    assert_eq!(app().joins(&mut old, Some("orders")), Ok(()));
+}
+
+#[test]
+fn a_rule_to_own_a_group_takes_it_from_its_owner_and_its_members() {
+    let squatter = principal("squatter", &["read:*", "read:kafka:billing"]);
+    let mut group = Group::default();
+    squatter.joins(&mut group, Some("orders")).unwrap();
+    let squatter = squatter.under_exclusive_rule();
+    assert!(!squatter.user().may_enter(NAME, &group) && !squatter.user().may_use(NAME, &group));
+    assert!(!squatter.user().may_change(NAME) && squatter.user().may_view(NAME, &group));
+    assert!(User { administrator: true, ..squatter.user() }.may_use(NAME, &group));
+
+    for worker in ["one", "two"] {
+        let worker = principal(worker, &["own:kafka:billing"]).under_exclusive_rule();
+        worker.joins(&mut group, None).unwrap();
+    }
+    assert_eq!(members(&group), ["one", "two"]);
+    assert_eq!(group.owner.as_deref(), Some("one"));
+    assert!(Group::restore(group.store(), NOW).is_claimed, "a successor would dismiss again");
+}
+
+#[test]
+fn a_principal_that_only_views_enters_no_group() {
+    let viewer = principal("viewer", &["view:*"]);
+    let owned = Group { owner: Some("viewer".to_owned()), ..Group::default() };
+    for mut group in [Group::default(), owned] {
+        assert_eq!(viewer.joins(&mut group, None), Err(GroupAuthorizationFailed));
+        assert!(!viewer.user().may_use(NAME, &group) && viewer.user().may_view(NAME, &group));
+    }
+    assert!(!viewer.user().may_change(NAME));
+}
+
+#[test]
 fn an_owner_from_an_earlier_release_keeps_its_access_and_its_protection() {
     let stored = StoredGroup {
         owner: Some("old".to_owned()),
@@ -151,12 +214,12 @@ fn an_owner_from_an_earlier_release_keeps_its_access_and_its_protection() {
     let mut group = Group::restore(stored, NOW);
     assert_eq!(stranger().joins(&mut group, Some("x")), Err(GroupAuthorizationFailed));
     app().consumes(&mut group, "orders");
-    assert_eq!(principal("old", &[]).joins(&mut group, Some("orders")), Ok(()));
+    assert_eq!(principal("old", &["read:x"]).joins(&mut group, Some("orders")), Ok(()));
 }
 
 #[test]
 fn with_nodes_that_report_no_rules_a_group_belongs_to_its_first_member() {
-    let unknown = |name| Principal { name, rights: Rights::default() };
+    let unknown = |name| Principal { rights: Rights::default(), ..principal(name, &[]) };
     let mut group = Group::default();
     unknown("app").consumes(&mut group, "orders");
     assert_eq!(unknown("other").joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));

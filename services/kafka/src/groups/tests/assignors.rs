@@ -1,15 +1,13 @@
-//! The assignors, and the regular expressions that select their topics.
+//! The assignors.
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError::InvalidRegularExpression;
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 
 use super::topic;
 use crate::groups::consumers::{
     Partitions, Topic,
     assignors::{Assignor, Candidate},
-    compile,
 };
 
 /// Each member has a subscription of its own.
@@ -85,30 +83,5 @@ proptest! {
             prop_assert_eq!(2 * indexes.len(), target.len());
             prop_assert!(indexes.len().abs_diff(size as usize / members) <= 1);
         }
-    }
-
-    #[test]
-    fn any_regular_expression_is_compiled_or_refused(pattern in r"[\\QEaé.*|()\[\]{}19?]{0,12}") {
-        if let Err(refusal) = compile(&pattern) {
-            prop_assert_eq!(refusal.error, InvalidRegularExpression);
-        }
-    }
-}
-
-#[test]
-fn a_regular_expression_matches_whole_names() {
-    for (pattern, name, matches) in [
-        ("orders.*", "orders.eu", true),
-        ("orders", "orders.eu", false),
-        ("a|b", "ab", false),
-        (r"(^eu-\d+)|(^us-\w+$)", "us-east_1", true),
-        ("(?i)ORDERS[^.]?", "orders", true),
-        (r"\Qa.b\E.", "a.bc", true),
-        (r"\Qa.b\E.", "axbc", false),
-    ] {
-        assert_eq!(compile(pattern).unwrap().is_match(name.as_bytes()), matches, "{pattern}");
-    }
-    for invalid in ["a)|(b", "(?=a)", "(a{999}){999}"] {
-        assert_eq!(compile(invalid).unwrap_err().error, InvalidRegularExpression);
     }
 }

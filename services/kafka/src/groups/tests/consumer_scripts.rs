@@ -7,8 +7,9 @@ use kafka_protocol::ResponseError::*;
 use super::{REBALANCE, SESSION, UNLIMITED, beat, found, full_beat, join, topic, who};
 use crate::groups::{
     Answer,
-    consumers::{Beat, Heartbeat, LEAVE_EPOCH, Lookup, Partitions, STATIC_LEAVE_EPOCH},
+    consumers::{Beat, Cleared, Heartbeat, LEAVE_EPOCH, Lookup, Partitions, STATIC_LEAVE_EPOCH},
     group::Group,
+    pending::Listed,
     stored::StoredGroup,
 };
 
@@ -116,6 +117,26 @@ fn a_static_member_leaves_its_partitions_to_its_successor() {
     assert_eq!(script.send(&fixed(beat("old", 1))), Err(FencedInstanceId));
     assert_eq!(script.group.leave(&[("", Some("i"))], script.now), [Ok(())]);
     assert_eq!(script.send(&beat("y", 2)), Ok(given(3, &[0, 1])));
+}
+
+#[test]
+fn a_group_with_transactions_hands_out_only_cleared_partitions() {
+    let fixed = |heartbeat| Heartbeat { instance: Some("i".to_owned()), ..heartbeat };
+    let cleared = |epoch, indexes: &[i32]| Heartbeat {
+        cleared: Cleared { epoch, partitions: partitions(indexes) },
+        ..beat("old", 1)
+    };
+    let mut script = Script::default();
+    script.group.transactions.insert("id".to_owned(), Listed::restore(String::new()));
+    assert_eq!(script.send(&fixed(joining("old"))), Ok(given(1, &[])));
+    let unchanged = Beat { epoch: 1, assignment: None };
+    assert_eq!(script.send(&cleared(0, &[0, 1])), Ok(unchanged), "the epoch has changed");
+    assert_eq!(script.send(&cleared(1, &[1])), Ok(given(1, &[1])));
+    assert_eq!(script.send(&beat("old", 1)), Ok(given(1, &[1])), "it keeps what it has");
+
+    script.send(&fixed(beat("old", STATIC_LEAVE_EPOCH))).unwrap();
+    assert_eq!(script.send(&fixed(joining("new"))), Ok(given(1, &[])));
+    assert_eq!(script.group.consumers.free_for("new"), partitions(&[0, 1]));
 }
 
 #[test]

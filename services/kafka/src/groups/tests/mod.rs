@@ -5,6 +5,9 @@ mod assignors;
 mod consumer_histories;
 mod consumer_scripts;
 mod histories;
+mod holds;
+mod limits;
+mod patterns;
 mod scripts;
 mod storage;
 
@@ -19,7 +22,7 @@ use super::{
     rebalance::Join,
     stored::{Profile, Protocol},
 };
-use crate::security::Rights;
+use crate::security::{Exclusive, Rights};
 
 const SESSION: Duration = Duration::from_secs(10);
 const REBALANCE: Duration = Duration::from_secs(30);
@@ -47,7 +50,15 @@ fn join(id: &str, new: bool, protocols: &[&str], metadata: &[u8]) -> Join {
 /// A user with all permissions.
 fn root() -> User<'static> {
     static RIGHTS: LazyLock<Rights> = LazyLock::new(Rights::default);
-    User { principal: "root", administrator: true, rights: &RIGHTS }
+    static EXCLUSIVE: LazyLock<Exclusive> = LazyLock::new(Exclusive::default);
+    User {
+        principal: "root",
+        administrator: true,
+        rights: &RIGHTS,
+        exclusive: &EXCLUSIVE,
+        tenant: "root",
+        quota_bytes: None,
+    }
 }
 
 /// A topic whose name is one letter.

@@ -228,3 +228,22 @@ fn a_successor_continues_the_generation_or_repeats_the_rebalance() {
     assert_eq!(script.heartbeat("a"), Err(RebalanceInProgress));
     assert_eq!(script.heartbeat("c"), Err(UnknownMemberId));
 }
+
+#[test]
+fn a_held_member_joins_again_without_a_rebalance_unless_the_leader_finds_other_partitions() {
+    let mut script = Script::stable(["a", "b"].map(|id| join(id, true, RANGE, TOPIC_T)));
+    let with_user_data = [TOPIC_T, b"other"].concat();
+    for id in ["a", "b"] {
+        script.group.members.get_mut(id).unwrap().is_held = true;
+        let joined = now(script.join(join(id, false, RANGE, &with_user_data)).unwrap()).unwrap();
+        assert_eq!((joined.generation, &*joined.leader), (1, "a"));
+        assert_eq!(now(script.sync(id).unwrap()).unwrap().assignment, id);
+    }
+    assert_eq!(script.heartbeat("b"), Ok(()));
+
+    let new_partition = [TOPIC_T, b"\0\0\0\x01\0\0\0\x07"].concat();
+    let assignments = BTreeMap::from([("b", &new_partition[..])]);
+    let synced = script.group.sync(who("a", 1), (None, None), &assignments, UNLIMITED, script.now);
+    assert_eq!(synced.err(), Some(RebalanceInProgress));
+    assert_eq!(script.heartbeat("b"), Err(RebalanceInProgress));
+}

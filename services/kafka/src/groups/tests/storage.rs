@@ -79,13 +79,13 @@ fn memory_is_bounded_and_comes_back() {
     assert_eq!(commits(&mut registry, i32::MAX, 0), Err(InvalidCommitOffsetSize));
     assert_eq!(joins(&mut registry, &"n".repeat(1 << 15), 0), Err(InvalidGroupId));
     assert_eq!((registry.bytes(), registry.revision()), (0, 0), "a refusal leaves nothing");
-    let joined = ["a", "a", "b", "c", "d"].map(|name| joins(&mut registry, name, 5 << 20).is_ok());
+    let joined = ["a", "a", "b", "c", "d"].map(|name| joins(&mut registry, name, 4 << 20).is_ok());
     assert_eq!(joined, [true, false, true, true, false]);
     assert!(registry.bytes() <= MAX_LOG_BYTES);
 
     let time = Time { running: INITIAL_DELAY, unix_ms: 0 };
     registry.tick(time);
-    let large = vec![0; 2 << 20];
+    let large = vec![0; 3 << 20];
     let synced = registry.change("a", root(), time, |group, capacity| {
         let all = BTreeMap::from([("m0", &large[..])]);
         group.sync(who("m0", 1), (None, None), &all, capacity, time.running)
