@@ -13,9 +13,11 @@
 //! Each [`Mistake`] is a plausible shortcut; the search must find a counterexample for each.
 //!
 //! [`chain`] extends the claim to copies at other sites, and [`quiet`] to tails that share a proof.
-//! [`transactions`] is a separate model, of Kafka's transactions, and [`staging`] shows how their batches reach the staging log.
+//! [`transactions`] is a separate model, of Kafka's transactions. [`staging`] shows how their batches reach the staging log,
+//! and [`delays`] what becomes of their late requests.
 
 pub mod chain;
+pub mod delays;
 pub mod quiet;
 pub mod staging;
 pub mod transactions;

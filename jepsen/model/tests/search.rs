@@ -1,13 +1,16 @@
 //! Searches the whole state space, within bounds, and finds a counterexample for each mistake.
 
+use std::{fmt::Debug, hash::Hash};
+
 use quorate_age_model::{
     Mistake, Protocol,
     chain::{self, Chain},
+    delays::{self, Client, Closing, Delays},
     quiet::{self, QuietTail},
     staging::{self, Staging},
     transactions::{self, Transactions},
 };
-use stateright::{Checker, Model};
+use stateright::{Checker, HasDiscoveries, Model};
 
 const AGE: &str = "a stated age is never too young";
 
@@ -111,20 +114,26 @@ const PUBLISHING: Transactions = Transactions {
     reconnects: false,
     successor: false,
     other_writer: true,
+    limit: false,
+    switch: false,
+    released_gateway: false,
 };
 
-/// A request arrives late, and a successor takes over.
-const HANDOVER: Transactions = Transactions {
-    gateways: 1,
-    reconnects: true,
-    successor: true,
-    other_writer: false,
-    ..PUBLISHING
-};
+/// One gateway, and none of the other events.
+const ALONE: Transactions = Transactions { gateways: 1, other_writer: false, ..PUBLISHING };
+
+/// An EndTxn is sent twice, and a successor takes over.
+const HANDOVER: Transactions = Transactions { reconnects: true, successor: true, ..ALONE };
+
+/// A partition becomes full, and the sites are switched.
+const OPERATED: Transactions = Transactions { limit: true, switch: true, ..ALONE };
+
+/// The same while a gateway ignores the drain.
+const UNDRAINED: Transactions = Transactions { released_gateway: true, ..OPERATED };
 
 #[test]
 fn transactions_take_effect_once_or_not_at_all() {
-    for bounds in [PUBLISHING, HANDOVER] {
+    for bounds in [PUBLISHING, HANDOVER, OPERATED, UNDRAINED] {
         let done = bounds.checker().spawn_bfs().join();
         println!("{bounds:?}: {} states", done.unique_state_count());
         assert!(done.unique_state_count() > 1_000, "the search reached many states");
@@ -142,19 +151,101 @@ fn every_mistake_with_transactions_has_a_counterexample() {
         (M::UnconditionalWrite, PUBLISHING, transactions::ONLY_COMMITTED),
         (M::CommitAnswersBeforePublishing, PUBLISHING, transactions::COMPLETE),
         (M::PredictionSurvivesAbort, PUBLISHING, transactions::NEVER_TOO_HIGH),
-        (M::AnyConnectionEnds, HANDOVER, transactions::ONLY_COMMITTED),
-        (M::RepetitionDoesNotTakeOver, HANDOVER, transactions::ONLY_COMMITTED),
-        (M::RebalanceDoesNotWait, HANDOVER, transactions::HANDOVER),
+        (M::HoldIgnoresOffsets, HANDOVER, transactions::HANDOVER),
+        (M::HoldIgnoresChangelogs, HANDOVER, transactions::HANDOVER),
+        (M::HoldsAllPartitions, HANDOVER, transactions::UNRELATED_TASK),
+        (M::RebalanceAborts, HANDOVER, transactions::NOT_FENCED),
         (M::NoSecondGenerationCheck, HANDOVER, transactions::HANDOVER),
         (M::InitAnswersBeforePublishing, HANDOVER, transactions::HANDOVER),
+        (M::NoLimitsBeforeDecision, OPERATED, transactions::ADMITTED),
+        (M::LimitsAfterDecision, OPERATED, transactions::NEVER_REFUSED),
+        (M::DrainRefusesNothing, OPERATED, transactions::ONE_SEAL),
+        (M::SealsWithoutWaiting, OPERATED, transactions::ONE_SEAL),
+        (M::NoCheckAfterSeal, UNDRAINED, transactions::NOTHING_LOST),
+        (M::PublisherPassesSeal, UNDRAINED, transactions::NOTHING_LOST),
     ];
     for (mistake, bounds, property) in table {
-        let found = stateright::HasDiscoveries::AnyOf([property].into());
-        let search = Transactions { mistake, ..bounds }.checker().finish_when(found);
-        let done = search.spawn_bfs().join();
-        let path = done.discovery(property).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
-        println!("{mistake:?}: {:?}", path.into_actions());
+        assert_counterexample(Transactions { mistake, ..bounds }, property);
     }
+}
+
+/// Prints a way to break the property.
+fn assert_counterexample<M>(model: M, property: &'static str)
+where
+    M: Model + Debug + Send + Sync + 'static,
+    M::State: Hash + Clone + PartialEq + Send + Sync,
+    M::Action: Debug + Clone + PartialEq,
+{
+    let name = format!("{model:?}");
+    let found = HasDiscoveries::AnyOf([property].into());
+    let done = model.checker().finish_when(found).spawn_bfs().join();
+    let path = done.discovery(property).unwrap_or_else(|| panic!("{name} was not caught"));
+    println!("{name}: {:?}", path.into_actions());
+}
+
+/// The producer gives up on two of its three connections.
+const LATE: Delays = Delays {
+    mistake: delays::Mistake::None,
+    closing: Closing::WithinHold,
+    client: Client::Patient,
+    transactions: 2,
+    connections: 3,
+    offsets: false,
+    released_gateway: false,
+    slow_commit: false,
+};
+
+/// It gives up on one of two, sends offsets, and has a transaction more.
+const LONGER: Delays = Delays { transactions: 3, connections: 2, offsets: true, ..LATE };
+
+/// A commit is repeated on its own connection, and the trust doesn't always move.
+const MIXED: Delays = Delays { released_gateway: true, slow_commit: true, ..LONGER };
+
+/// An abort follows an unanswered request, and so does the end of their connection.
+const HASTY: Delays =
+    Delays { client: Client::AbortsWhileAdding, closing: Closing::AtOnce, ..LONGER };
+
+/// The end of a connection can be as late as its request.
+const UNCLOSED: Delays = Delays { closing: Closing::Whenever, ..LONGER };
+
+#[test]
+fn a_late_request_does_not_affect_a_later_transaction() {
+    for bounds in [LATE, LONGER, MIXED, HASTY] {
+        let done = bounds.checker().spawn_bfs().join();
+        println!("{bounds:?}: {} states", done.unique_state_count());
+        assert!(done.unique_state_count() > 1_000, "the search reached many states");
+        done.assert_properties();
+    }
+}
+
+#[test]
+fn every_mistake_with_late_requests_has_a_counterexample() {
+    use delays::Mistake as M;
+    let table = [
+        (M::AsksForRepetition, LONGER, delays::NO_REPETITION),
+        (M::AddingMovesNoTrust, LONGER, delays::NOT_HELD),
+        (M::TrustsClosedConnection, HASTY, delays::OWN_TRANSACTION),
+        (M::RepetitionDoesNotTakeOver, MIXED, delays::OWN_TRANSACTION),
+        (M::AnyConnectionEnds, LONGER, delays::OWN_TRANSACTION),
+        (M::AnyConnectionSendsOffsets, LONGER, delays::OWN_TRANSACTION),
+        (M::HoldIgnoresClosing, LONGER, delays::OWN_TRANSACTION),
+        (M::HoldOutlivesTransaction, LONGER, delays::OWN_TRANSACTION),
+        (M::HoldIgnoresStaging, UNCLOSED, delays::NOT_WHILE_STAGING),
+    ];
+    for (mistake, bounds, property) in table {
+        assert_counterexample(Delays { mistake, ..bounds }, property);
+    }
+}
+
+/// These are the cases in which the manual claims no more than Kafka does.
+#[test]
+fn without_its_assumptions_a_late_request_can_affect_a_later_transaction() {
+    let aborts_after_offsets = Delays { client: Client::AbortsWithOffsetsUnanswered, ..HASTY };
+    let aborts_before_closing = Delays { closing: Closing::WithinHold, ..HASTY };
+    for bounds in [UNCLOSED, aborts_after_offsets, aborts_before_closing] {
+        assert_counterexample(bounds, delays::OWN_TRANSACTION);
+    }
+    UNCLOSED.checker().spawn_bfs().join().assert_no_discovery(delays::NOT_WHILE_STAGING);
 }
 
 /// Three batches are in flight on one connection, and the cluster stalls twice.
@@ -192,9 +283,6 @@ fn every_mistake_with_batches_in_flight_has_a_counterexample() {
         (M::MissingMeansZero, PIPELINE, staging::RETRIABLE),
     ];
     for (mistake, bounds, property) in table {
-        let found = stateright::HasDiscoveries::AnyOf([property].into());
-        let done = Staging { mistake, ..bounds }.checker().finish_when(found).spawn_bfs().join();
-        let path = done.discovery(property).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
-        println!("{mistake:?}: {:?}", path.into_actions());
+        assert_counterexample(Staging { mistake, ..bounds }, property);
     }
 }

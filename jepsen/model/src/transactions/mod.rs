@@ -1,31 +1,37 @@
 //! A model of Kafka's transactions (docs/kafka/transactions.md), small enough to search completely.
 //!
 //! A worker runs transactions. Each writes one record to each of two partitions, and commits the worker's input
-//! offset. Two gateways publish them. A successor may take over the input at any time, after a restart or a
-//! rebalance. Like Kafka Streams, it restores its state from partition 0 before it reads its offset.
+//! offset. Two gateways publish them. A successor may take over a task at any time, after a restart or a
+//! rebalance. Like Kafka Streams, it restores its state from partition 0 before it reads its offset. At any time too,
+//! partition 1 may reach a limit, or an operator may switch to another site.
 //!
 //! Each call to the cluster is one step, and is assumed to be linearizable. A pause needs no step of its own: it is a
 //! step that is taken late. A record is the number of its transaction, and so is a committed offset.
-//! Staging is one step here; [`crate::staging`] models it with several batches in flight.
+//! Staging is one step here; [`crate::staging`] models it with several batches in flight. A late EndTxn is
+//! ignored here once the next transaction has begun; [`crate::delays`] shows when that is so.
 //!
 //! | module | steps of |
 //! |---|---|
 //! | `worker` | the producer, and its requests at a gateway |
 //! | `publisher` | a gateway that finishes a commit |
 //! | `successor` | the worker that takes over |
+//! | `switch` | a planned switch of sites |
 
 mod publisher;
 mod successor;
+mod switch;
 mod worker;
 
 use std::collections::BTreeMap;
 
 use stateright::{Model, Property};
 
+pub use self::successor::Task;
 use self::{
     publisher::Publisher,
-    successor::Successor,
-    worker::{Connection, Worker},
+    successor::{Step, Successor},
+    switch::Switch,
+    worker::{EndTxn, Worker},
 };
 
 const PARTITIONS: usize = 2;
@@ -47,6 +53,18 @@ pub const RECORDS_FIRST: &str = "an offset appears after its records";
 pub const NEVER_TOO_HIGH: &str = "an answered offset is never too high";
 /// What the successor has restored is the result of exactly the input before its offset.
 pub const HANDOVER: &str = "the successor's state matches its offset";
+/// A rebalance delays no task that no transaction touches.
+pub const UNRELATED_TASK: &str = "an unrelated task never waits";
+/// A rebalance fences nobody.
+pub const NOT_FENCED: &str = "only a timeout or a new producer fences the worker";
+/// Limits apply before the decision.
+pub const ADMITTED: &str = "a full partition admits no new transaction";
+/// Limits don't apply after it.
+pub const NEVER_REFUSED: &str = "no limit refuses a decided commit";
+/// The new site has every answered commit, and no part of a transaction without the rest.
+pub const NOTHING_LOST: &str = "a switch tears and loses nothing";
+/// Only a gateway of 0.9.0 can make a switch start over.
+pub const ONE_SEAL: &str = "a drained site is sealed once";
 /// Unless a gateway crashes, something will delete each cursor.
 pub const NO_LEAK: &str = "no cursor is left behind";
 
@@ -59,13 +77,14 @@ pub enum Mistake {
     NoCheckAfterClaim,
     /// A publisher that finds the transaction finished leaves the cursor that its claim has created.
     KeepsLateCursor,
-    /// An assignment is handed out while a transaction has pending offsets.
-    RebalanceDoesNotWait,
-    /// Any connection can end a transaction. Holding its request for a while is the same mistake, because any step
-    /// can be taken late.
-    AnyConnectionEnds,
-    /// A new connection gets the outcome of a decided transaction, and the old one stays trusted.
-    RepetitionDoesNotTakeOver,
+    /// A partition is handed out while a transaction has an offset pending in it.
+    HoldIgnoresOffsets,
+    /// A partition is handed out while a pending transaction writes to its task's changelog.
+    HoldIgnoresChangelogs,
+    /// Every partition of the group waits for a pending transaction.
+    HoldsAllPartitions,
+    /// The coordinator aborts the open transaction that a partition waits for.
+    RebalanceAborts,
     /// TxnOffsetCommit checks the generation only before it writes the row.
     NoSecondGenerationCheck,
     /// The offsets are committed before the records are published.
@@ -78,6 +97,18 @@ pub enum Mistake {
     InitAnswersBeforePublishing,
     /// The records of an aborted transaction still count for the offsets in Produce answers.
     PredictionSurvivesAbort,
+    /// A commit is decided whatever the limits of its partitions.
+    NoLimitsBeforeDecision,
+    /// The limits apply to a publisher too.
+    LimitsAfterDecision,
+    /// Gateways open transactions although their table has the drain row.
+    DrainRefusesNothing,
+    /// A switch seals the site while a transaction is unfinished.
+    SealsWithoutWaiting,
+    /// A switch relies on its drain, and doesn't read the rows again after the seal.
+    NoCheckAfterSeal,
+    /// The seal is waived for a publisher, like a limit.
+    PublisherPassesSeal,
 }
 
 /// The protocol, and the bounds of a search.
@@ -97,6 +128,12 @@ pub struct Transactions {
     pub successor: bool,
     /// Whether another producer may append to partition 0.
     pub other_writer: bool,
+    /// Whether partition 1 may become full. That stands for any limit, quota or revocation.
+    pub limit: bool,
+    /// Whether an operator may switch to another site.
+    pub switch: bool,
+    /// Whether a gateway of 0.9.0, which ignores the drain row, may open a transaction.
+    pub released_gateway: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -119,13 +156,17 @@ struct Row {
     /// The partitions that have a record in the transaction's range of the staging log.
     staged: [bool; PARTITIONS],
     has_offset: bool,
-    /// The connection that may end the transaction. `None`: any, because none has sent EndTxn in this epoch.
-    connection: Option<usize>,
+    /// Partition 1 was full when it joined the transaction.
+    exceeds_limit: bool,
 }
 
 impl Row {
     fn is_committing(&self, number: u8) -> bool {
         self.phase == Phase::Committing && self.number == number
+    }
+
+    fn is_unfinished(&self) -> bool {
+        matches!(self.phase, Phase::Open | Phase::Committing)
     }
 
     /// Whether the committed offset may still change.
@@ -153,6 +194,7 @@ struct Partition {
 struct History {
     /// The offset in the answer to its Produce request for partition 0.
     answered_offset: Option<usize>,
+    began_when_full: bool,
     commit_was_requested: bool,
     commit_was_answered: bool,
     was_aborted: bool,
@@ -169,11 +211,17 @@ pub struct State {
     /// The worker is a member of generation 0.
     generation: u8,
     worker: Worker,
-    connections: [Connection; CONNECTIONS],
+    /// By connection.
+    requests: [Option<EndTxn>; CONNECTIONS],
     publishers: [Publisher; GATEWAYS],
-    successor: Successor,
+    successor: Option<Successor>,
+    is_full: bool,
+    switch: Switch,
     crashes: u8,
     history: BTreeMap<u8, History>,
+    has_cause_to_fence: bool,
+    has_refused_commit: bool,
+    has_lifted_seal: bool,
 }
 
 impl State {
@@ -188,6 +236,12 @@ impl State {
             self.row.phase = Phase::Aborted;
             self.history(self.row.number).was_aborted = true;
         }
+    }
+
+    /// The same for a timeout or a new producer.
+    fn fence_with_cause(&mut self) {
+        self.has_cause_to_fence = true;
+        self.fence();
     }
 
     fn is_everywhere(&self, number: u8) -> bool {
@@ -235,10 +289,14 @@ pub enum Action {
     AppendForeign,
     /// A successor with the worker's transactional id calls InitProducerId.
     Restart,
-    /// A successor with another transactional id takes the worker's place in the group.
-    Rebalance,
+    /// A successor with another transactional id joins the group, and is to get this task.
+    Rebalance(Task),
     /// The successor's next step.
     TakeOver,
+    /// Partition 1 becomes full.
+    Fill,
+    /// The next step of the switch.
+    Switch,
 }
 
 impl Model for Transactions {
@@ -258,8 +316,11 @@ impl Model for Transactions {
         actions.extend((0..self.gateways).map(Action::Crash));
         actions.extend(self.reconnects.then_some(Action::Reconnect));
         actions.extend(self.other_writer.then_some(Action::AppendForeign));
+        actions.extend(self.limit.then_some(Action::Fill));
+        actions.extend(self.switch.then_some(Action::Switch));
         if self.successor {
-            actions.extend([Action::Restart, Action::Rebalance, Action::TakeOver]);
+            actions.extend([Action::Restart, Action::TakeOver]);
+            actions.extend(Task::ALL.map(Action::Rebalance));
         }
     }
 
@@ -273,14 +334,16 @@ impl Model for Transactions {
             Action::Publish(gateway) => self.publish(&mut state, gateway)?,
             Action::Crash(gateway) => self.crash(&mut state, gateway)?,
             Action::CleanUp => publisher::clean_up(&mut state)?,
-            Action::Expire if state.row.phase == Phase::Open => state.fence(),
+            Action::Expire if state.row.phase == Phase::Open => state.fence_with_cause(),
             Action::AppendForeign if !state.partitions[0].records.contains(&FOREIGN) => {
                 state.partitions[0].records.push(FOREIGN);
             }
             Action::Expire | Action::AppendForeign => return None,
             Action::Restart => self.restart(&mut state)?,
-            Action::Rebalance => successor::rebalance(&mut state)?,
+            Action::Rebalance(task) => successor::rebalance(&mut state, task)?,
             Action::TakeOver => self.take_over(&mut state)?,
+            Action::Fill => state.is_full = true,
+            Action::Switch => self.switch_sites(&mut state)?,
         }
         Some(state)
     }
@@ -314,11 +377,29 @@ impl Model for Transactions {
                     answered.is_none_or(|answered| answered <= offset)
                 })
             }),
-            Property::always(HANDOVER, |_, state: &State| match state.successor {
-                Successor::Running { restored, offset } => {
-                    restored == offset && restored == state.changelog_state()
-                }
-                _ => true,
+            Property::always(HANDOVER, |_, state: &State| {
+                state.successor.is_none_or(|successor| successor.is_up_to_date(state))
+            }),
+            Property::always(UNRELATED_TASK, |_, state: &State| {
+                let unrelated = state.successor.filter(|it| it.task == Task::UNRELATED);
+                unrelated.is_none_or(|it| !matches!(it.step, Step::Waiting(_)))
+            }),
+            Property::always(NOT_FENCED, |_, state: &State| {
+                state.row.epoch == 0 || state.has_cause_to_fence
+            }),
+            Property::always(ADMITTED, |_, state: &State| {
+                state.published().all(|(number, ..)| !state.history[&number].began_when_full)
+            }),
+            Property::always(NEVER_REFUSED, |_, state: &State| !state.has_refused_commit),
+            Property::always(NOTHING_LOST, |_, state: &State| {
+                let Switch::Done(cut) = &state.switch else { return true };
+                state.history.iter().all(|(&number, history)| {
+                    let is_due = history.commit_was_answered || cut.has_any_of(number);
+                    !is_due || cut.has_all_of(number)
+                })
+            }),
+            Property::always(ONE_SEAL, |model: &Self, state: &State| {
+                model.released_gateway || !state.has_lifted_seal
             }),
             Property::always(NO_LEAK, |_, state: &State| {
                 let mut cursors = state.partitions.iter().flat_map(|it| it.cursors.keys());
@@ -334,7 +415,11 @@ impl Model for Transactions {
                 answered.count() == usize::from(model.transactions)
             }),
             Property::sometimes("a successor continues", |model: &Self, state: &State| {
-                !model.successor || matches!(state.successor, Successor::Running { offset: 1, .. })
+                let step = state.successor.map(|successor| successor.step);
+                !model.successor || matches!(step, Some(Step::Running { offset: 1, .. }))
+            }),
+            Property::sometimes("a switch carries a commit", |model: &Self, state: &State| {
+                !model.switch || matches!(&state.switch, Switch::Done(cut) if cut.has_all_of(1))
             }),
         ]
     }

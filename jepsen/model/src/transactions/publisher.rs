@@ -60,7 +60,14 @@ impl Transactions {
     fn take_step(&self, state: &mut State, gateway: usize, attempt: &mut Attempt) -> Option<Step> {
         let number = attempt.row.number;
         let offsets_first = self.mistake == Mistake::OffsetsBeforeRecords;
+        let is_sealed = state.switch.is_sealed() && self.mistake != Mistake::PublisherPassesSeal;
         match attempt.step {
+            // The attempt fails, and the gateway makes another one.
+            Step::Claim(_) | Step::Append(_) | Step::CommitOffset if is_sealed => None,
+            Step::Append(1) if state.is_full && self.mistake == Mistake::LimitsAfterDecision => {
+                state.has_refused_commit = true;
+                None
+            }
             Step::Claim(partition) => {
                 let cursor = state.partitions[partition].cursors.entry(number).or_default();
                 cursor.holder = gateway;

@@ -17,7 +17,7 @@ enum Step {
     AwaitEnd {
         commit: bool,
     },
-    /// It was fenced, or has lost its place in the group.
+    /// It was fenced or refused, or has lost its place in the group.
     Stopped,
 }
 
@@ -31,16 +31,9 @@ pub(super) struct Worker {
     predicted: usize,
 }
 
-/// What a gateway has for one of the worker's connections.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Connection {
-    request: Option<EndTxn>,
-    /// The transaction in which it was told to repeat its request.
-    challenged_in: Option<u8>,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct EndTxn {
+pub(super) struct EndTxn {
+    number: u8,
     commit: bool,
     progress: Progress,
 }
@@ -49,13 +42,12 @@ struct EndTxn {
 enum Progress {
     Sent,
     Read(Row),
-    /// It waits for this transaction to be published.
-    Decided(u8),
+    /// It waits for its transaction to be published.
+    Decided,
 }
 
 enum Answer {
     Done,
-    Repeat,
     Refused,
 }
 
@@ -82,19 +74,22 @@ impl Transactions {
         Some(())
     }
 
-    /// AddPartitionsToTxn.
+    /// AddPartitionsToTxn. It may have checked the partitions before a seal, so none stops it.
     fn open(&self, state: &mut State) -> Option<Step> {
         let row = state.row;
-        if row.number == self.transactions || row.phase == Phase::Committing {
+        let is_drained = state.switch.has_drain_row()
+            && !self.released_gateway
+            && self.mistake != Mistake::DrainRefusesNothing;
+        if row.number == self.transactions || row.phase == Phase::Committing || is_drained {
             return None;
         }
         if row.epoch > 0 {
             return Some(Step::Stopped);
         }
         let number = row.number + 1;
-        let staged = [false; PARTITIONS];
-        state.row = Row { number, phase: Phase::Open, staged, has_offset: false, ..row };
-        state.history(number);
+        let exceeds_limit = state.is_full;
+        state.row = Row { number, phase: Phase::Open, exceeds_limit, ..Row::default() };
+        state.history(number).began_when_full = exceeds_limit;
         state.worker.number = number;
         if row.phase != Phase::Aborted || self.mistake != Mistake::PredictionSurvivesAbort {
             state.worker.predicted = state.partitions[0].records.len();
@@ -104,21 +99,18 @@ impl Transactions {
 
     /// One step of an EndTxn request. The worker may have given up on it long ago.
     pub(super) fn serve(&self, state: &mut State, connection: usize) -> Option<()> {
-        let EndTxn { commit, progress } = state.connections[connection].request?;
-        let next = match progress {
+        let request = state.requests[connection]?;
+        let waits = state.row.is_committing(request.number)
+            && self.mistake != Mistake::CommitAnswersBeforePublishing;
+        let next = match request.progress {
             Progress::Sent => Continue(Progress::Read(state.row)),
-            Progress::Read(seen) => self.decide(state, connection, commit, seen),
-            Progress::Decided(number) if state.row.is_committing(number) => {
-                let is_early = self.mistake == Mistake::CommitAnswersBeforePublishing;
-                Break(if is_early { Answer::Done } else { Answer::Repeat })
-            }
-            Progress::Decided(_) => Break(Answer::Done),
+            Progress::Read(seen) => self.decide(state, request, seen),
+            Progress::Decided if waits => return None,
+            Progress::Decided => Break(Answer::Done),
         };
         match next {
-            Continue(progress) => {
-                state.connections[connection].request = Some(EndTxn { commit, progress });
-            }
-            Break(answer) => deliver(state, connection, commit, &answer),
+            Continue(progress) => state.requests[connection] = Some(EndTxn { progress, ..request }),
+            Break(answer) => deliver(state, connection, request.commit, &answer),
         }
         Some(())
     }
@@ -126,41 +118,28 @@ impl Transactions {
     fn decide(
         &self,
         state: &mut State,
-        connection: usize,
-        commit: bool,
+        request: EndTxn,
         seen: Row,
     ) -> ControlFlow<Answer, Progress> {
-        let phase = match (seen.phase, commit) {
-            _ if seen.epoch > 0 => return Break(Answer::Refused),
-            (Phase::Open | Phase::Committing, true) => Phase::Committing,
+        let is_admitted = !seen.exceeds_limit || self.mistake == Mistake::NoLimitsBeforeDecision;
+        let phase = match (seen.phase, request.commit) {
+            _ if seen.epoch > 0 || seen.number != request.number => return Break(Answer::Refused),
+            (Phase::Open | Phase::Committing, true) if is_admitted => Phase::Committing,
             (Phase::Open | Phase::Aborted, false) => Phase::Aborted,
             (Phase::Committed, true) => Phase::Committed,
             _ => return Break(Answer::Refused),
         };
-        let afterwards = match phase {
-            Phase::Committing => Continue(Progress::Decided(seen.number)),
-            _ => Break(Answer::Done),
-        };
-        if phase == seen.phase && self.mistake == Mistake::RepetitionDoesNotTakeOver {
-            return afterwards;
-        }
-        let challenged_in = &mut state.connections[connection].challenged_in;
-        let may_end = seen.connection.is_none_or(|trusted| trusted == connection)
-            || *challenged_in == Some(seen.number)
-            || self.mistake == Mistake::AnyConnectionEnds;
-        if !may_end {
-            *challenged_in = Some(seen.number);
-            return Break(Answer::Repeat);
-        }
-        let changed = Row { phase, connection: Some(connection), ..seen };
-        if changed != seen {
+        if phase != seen.phase {
             if state.row != seen && self.mistake != Mistake::UnconditionalWrite {
                 return Continue(Progress::Sent);
             }
-            state.row = changed;
-            state.history(seen.number).was_aborted |= !commit;
+            state.row = Row { phase, ..seen };
+            state.history(seen.number).was_aborted |= !request.commit;
         }
-        afterwards
+        match phase {
+            Phase::Committing => Continue(Progress::Decided),
+            _ => Break(Answer::Done),
+        }
     }
 }
 
@@ -186,7 +165,7 @@ pub(super) fn end(state: &mut State, commit: bool) -> Option<()> {
 
 pub(super) fn reconnect(state: &mut State) -> Option<()> {
     let Step::AwaitEnd { commit } = state.worker.step else { return None };
-    if state.worker.connection + 1 == state.connections.len() {
+    if state.worker.connection + 1 == state.requests.len() {
         return None;
     }
     state.worker.connection += 1;
@@ -195,12 +174,12 @@ pub(super) fn reconnect(state: &mut State) -> Option<()> {
 }
 
 fn send(state: &mut State, commit: bool) {
-    state.connections[state.worker.connection].request =
-        Some(EndTxn { commit, progress: Progress::Sent });
+    let Worker { number, connection, .. } = state.worker;
+    state.requests[connection] = Some(EndTxn { number, commit, progress: Progress::Sent });
 }
 
 fn deliver(state: &mut State, connection: usize, commit: bool, answer: &Answer) {
-    state.connections[connection].request = None;
+    state.requests[connection] = None;
     if connection != state.worker.connection {
         return;
     }
@@ -209,7 +188,6 @@ fn deliver(state: &mut State, connection: usize, commit: bool, answer: &Answer) 
             state.history(state.worker.number).commit_was_answered = commit;
             state.worker.step = Step::Open;
         }
-        Answer::Repeat => send(state, commit),
         Answer::Refused => state.worker.step = Step::Stopped,
     }
 }
