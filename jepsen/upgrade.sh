@@ -19,7 +19,7 @@ work, and all groups have reached the format level of this version.
 
 ci/test.sh --full upgrades runs this for each release.
 
-  --build  only builds the released version, into target/released/COMMIT
+  --build  only builds the released version, into target/released/COMMIT, and prints that folder
 
 Environment:
   QUORATE_RELEASED_BIN_DIR  programs of the released version; then it is not built
@@ -57,7 +57,8 @@ build_released() {
 }
 
 if [[ $only_build == yes ]]; then
-  build_released
+  build_released >&2
+  echo "$old_bin"
   exit
 fi
 

@@ -134,14 +134,14 @@ func printBrokers() {
 
 // A refusal that a client must not retry promises that nothing was stored.
 func failure(err error) answer {
-	kind, effect := err.Error(), "UNKNOWN"
+	said := answer{"kind": err.Error(), "effect": "UNKNOWN"}
 	if refusal, ok := errors.AsType[*kerr.Error](err); ok {
-		kind = refusal.Message
+		said["kind"], said["code"] = refusal.Message, refusal.Code
 		if !refusal.Retriable && refusal != kerr.UnknownServerError {
-			effect = "NONE"
+			said["effect"] = "NONE"
 		}
 	}
-	return answer{"error": answer{"kind": kind, "effect": effect}}
+	return answer{"error": said}
 }
 
 // Partition 0 of the topic T is the log T, and partition n is T/n.

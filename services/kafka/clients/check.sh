@@ -8,27 +8,31 @@ PATH=$PATH:/usr/local/go/bin
 
 # The libraries' own tests. Some dial made-up hosts, so they run in a network namespace that has only loopback.
 OWN_SUITES=(franz-go-suite kafka-go-suite kafka-python-suite)
+EXACTLY_ONCE=(exactly-once-streams exactly-once-flink exactly-once-connect)
 ALL=(kcat franz-go sarama sarama-2.8 sarama-3.6 confluent-kafka kafka-python kafka-python-2.8 aiokafka kafkajs java
-  console streams flink connect verifiable verifiable-kip-848 whole-topic
-  exactly-once-streams exactly-once-flink exactly-once-connect migration)
+  kafkajs-reconnects kafka-go-reconnects console streams flink connect verifiable verifiable-kip-848 whole-topic
+  "${EXACTLY_ONCE[@]}" migration)
 
 usage() {
   cat <<TEXT
 Usage: services/kafka/clients/check.sh [--against quorate|apache] [CLIENT...]
        services/kafka/clients/check.sh [--against quorate|apache] --own-suites [SUITE...]
+       services/kafka/clients/check.sh --next-to COMMIT [exactly-once-JOB...]
        services/kafka/clients/check.sh --lint
        services/kafka/clients/check.sh --decode FILE   (from packing/tests/mutations.rs)
        services/kafka/clients/check.sh --members java|librdkafka   (from the fault suite)
-       services/kafka/clients/check.sh --transactions librdkafka|kafkajs   (from the fault suite)
+       services/kafka/clients/check.sh --transactions java|librdkafka|kafkajs   (from the fault suite)
 
 Without arguments, all clients run against both servers. They are installed into target/peers/kafka-clients.
+With --next-to, one of the two gateways is of that release, which jepsen/upgrade.sh builds.
 
 Clients: ${ALL[*]}
 
 The libraries' own test suites: ${OWN_SUITES[*]}
 
 Environment:
-  QUORATE_BIN_DIR     the folder with quorate and quorate-node [target/release]
+  QUORATE_BIN_DIR           the folder with quorate and quorate-node [target/release]
+  QUORATE_RELEASED_BIN_DIR  the programs of the release; then it is not built
 TEXT
 }
 
@@ -117,9 +121,9 @@ find_lacking() {
   esac
   case $1 in
     kcat) ;;
-    franz-go* | sarama* | kafka-go-suite) command -v go >/dev/null || lacking=Go ;;
+    franz-go* | sarama* | kafka-go-*) command -v go >/dev/null || lacking=Go ;;
     confluent-kafka | kafka-python* | aiokafka) has_pip || lacking=pip ;;
-    kafkajs) command -v npm >/dev/null || lacking=npm ;;
+    kafkajs*) command -v npm >/dev/null || lacking=npm ;;
     whole-topic) { has_java && command -v go >/dev/null; } || lacking='a JDK, Maven and Go' ;;
     *connect) { has_java && has_postgres; } || lacking='a JDK, Maven and PostgreSQL' ;;
     migration) { has_java && apt_install openssl:openssl; } || lacking='a JDK, Maven and openssl' ;;
@@ -132,7 +136,8 @@ install() {
     franz-go) build_go franz ;;
     sarama*) build_go sarama ;;
     confluent-kafka | kafka-python | kafka-python-2.8 | aiokafka) once python python/requirements.txt with_pip ;;
-    kafkajs) once node node/package-lock.json with_npm ;;
+    kafka-go-reconnects) build_go segmentio ;;
+    kafkajs*) once node node/package-lock.json with_npm ;;
     java) build_java kafka Adapter ;;
     whole-topic) build_java kafka Adapter; go -C "$ROOT/client/conformance/go" build -o "$TOOLS" ./topicworker ;;
     console | verifiable*) build_java kafka ;;
@@ -157,6 +162,10 @@ decode() {
   java -cp "$TOOLS/kafka/*:$TOOLS/classes" Decode "$1"
 }
 
+# The start of the command for a Java program in the fault suite.
+SMALL_JVM=(java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true
+  "-Dlog4j2.configurationFile=$ROOT/bench/kafka/log4j2.properties" -cp "$TOOLS/classes:$TOOLS/kafka/*")
+
 # members LIBRARY: installs the program that runs a group's members in the fault suite, and prints its command, a word
 # on each line. It exits with 3 if this machine can't install the library.
 members() {
@@ -165,8 +174,7 @@ members() {
       has_java >&2 || { echo 'it needs a JDK and Maven' >&2; exit 3; }
       build_java kafka Adapter >&2
       build_java kafka Members >&2
-      printf '%s\n' java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true \
-        "-Dlog4j2.configurationFile=$ROOT/bench/kafka/log4j2.properties" -cp "$TOOLS/classes:$TOOLS/kafka/*" Members
+      printf '%s\n' "${SMALL_JVM[@]}" Members
       ;;
     librdkafka)
       has_pip >&2 || { echo 'it needs pip' >&2; exit 3; }
@@ -184,6 +192,12 @@ transactions() {
   exec 9>"$TOOLS/installing"
   flock 9
   case $1 in
+    java)
+      has_java >&2 || { echo 'it needs a JDK and Maven' >&2; exit 3; }
+      build_java kafka Adapter >&2
+      build_java kafka Transactions >&2
+      printf '%q ' "${SMALL_JVM[@]}" Transactions
+      ;;
     librdkafka)
       has_pip >&2 || { echo 'it needs pip' >&2; exit 3; }
       install confluent-kafka >&2
@@ -204,8 +218,16 @@ case ${1:-} in
   --lint) lint; exit ;;
   --decode) decode "${2:?a file}"; exit ;;
   --members) members "${2:?java or librdkafka}"; exit ;;
-  --transactions) transactions "${2:?librdkafka or kafkajs}"; exit ;;
+  --transactions) transactions "${2:?java, librdkafka or kafkajs}"; exit ;;
   --against) servers=("${2:?quorate or apache}"); shift 2 ;;
+  --next-to)
+    release=${2:?the commit of a release}
+    shift 2
+    KAFKA_GATEWAY_PROGRAMS=${QUORATE_RELEASED_BIN_DIR:-$("$ROOT/jepsen/upgrade.sh" --build "$release")}
+    export KAFKA_GATEWAY_PROGRAMS
+    servers=(quorate)
+    ALL=("${EXACTLY_ONCE[@]}")
+    ;;
 esac
 runner=(python3 -u "$HERE/run.py")
 if [[ ${1:-} == --own-suites ]]; then

@@ -22,6 +22,7 @@ from suite import (
     migration,
     own_suites,
     processors,
+    reconnects,
     verifiable,
     whole_topic,
 )
@@ -33,6 +34,8 @@ SERVERS: dict[str, type[Server]] = {"apache": Apache, "quorate": Quorate}
 CHECKS: dict[str, Callable[[Trial], None]] = {
     "kcat": kcat.check,
     **dict.fromkeys([*libraries.ADAPTERS, *libraries.FIXED_VERSIONS], libraries.check),
+    "kafkajs-reconnects": partial(reconnects.check, library="kafkajs"),
+    "kafka-go-reconnects": partial(reconnects.check, library="kafka-go"),
     "console": console.check,
     "streams": processors.check_streams,
     "flink": processors.check_flink,

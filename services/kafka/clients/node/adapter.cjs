@@ -87,6 +87,26 @@ function transact(kafka, request) {
   });
 }
 
+// One producer, which lasts from one request to the next.
+let lasting;
+let transaction;
+
+async function open(kafka, { group }) {
+  lasting = kafka.producer({ transactionalId: group });
+  await lasting.connect();
+}
+
+async function stage(_kafka, { topic, partition, records }) {
+  transaction = await lasting.transaction();
+  await transaction.send({ topic, messages: records.map(({ value }) => ({ partition, value })) });
+}
+
+async function end(_kafka, { topic, group, offset, end }) {
+  const topics = [{ topic, partitions: [{ partition: 0, offset: `${offset}` }] }];
+  await transaction.sendOffsets({ consumerGroupId: group, topics });
+  await (end === "abort" ? transaction.abort() : transaction.commit());
+}
+
 const administration = {
   async create(admin, { topic, partitions, settings }) {
     const configEntries = Object.entries(settings).map(([name, value]) => ({ name, value }));
@@ -123,7 +143,7 @@ function administer(kafka, request) {
 async function serve() {
   for await (const line of createInterface({ input: process.stdin })) {
     const request = JSON.parse(line);
-    const perform = { produce, consume, transact }[request.do] ?? administer;
+    const perform = { produce, consume, transact, open, stage, end }[request.do] ?? administer;
     const answer = await perform(connect(request), request).then(
       (result) => ({ result }),
       (error) => ({ error: error.message, code: error.code }),

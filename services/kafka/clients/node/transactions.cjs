@@ -104,6 +104,12 @@ class Session {
     return true;
   }
 
+  // The producer keeps its epoch.
+  async reconnect() {
+    await this.#producer.disconnect();
+    await this.#producer.connect();
+  }
+
   async leave() {
     await this.#consumer?.disconnect();
   }

@@ -24,6 +24,9 @@ ADAPTERS: dict[str, list[str | Path]] = {
     "java": java("Adapter"),
 }
 
+PARTIAL_ADAPTERS: dict[str, list[str | Path]] = {"kafka-go": [TOOLS / "segmentio"]}
+"""These take only the steps of reconnects.py."""
+
 FIXED_VERSIONS = {
     "sarama-2.8": ("sarama", "2.8.0"),
     "sarama-3.6": ("sarama", "3.6.0"),
@@ -45,7 +48,11 @@ class Adapter:
             name, self._defaults["version"] = FIXED_VERSIONS[name]
         with self._log.open("wb") as log:
             self._child = subprocess.Popen(
-                ADAPTERS[name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
+                (ADAPTERS | PARTIAL_ADAPTERS)[name],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
             )
 
     def answer(self, do: str, **arguments: object) -> Any:

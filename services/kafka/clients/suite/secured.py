@@ -72,9 +72,9 @@ class Secured(Server):
             "--require-token",
         ]
 
-    def _start_gateway(self, offset: int, *options: str) -> None:
+    def _start_gateway(self, offset: int, *options: str, program: str = "quorate") -> None:
         name = f"gateway{len(self.gateways) + 1}"
-        gateway = self._launcher.launch(name, "quorate", "gateway", "--kafka", address(offset), *options)
+        gateway = self._launcher.launch(name, program, "gateway", "--kafka", address(offset), *options)
         gateway.wait_until_ready()
         self.gateways[PORT + offset] = gateway
 
@@ -88,13 +88,17 @@ class Secured(Server):
         """Starts two gateways with transactions at `address`, for one principal with these rules.
 
         Its clients use SASL without TLS, which gateways allow on loopback, so that the taps can read the requests.
+        The first gateway is from the folder KAFKA_GATEWAY_PROGRAMS, if that is set.
         """
         self.command("access", "add", "app", *(f"--allow={rule}" for rule in rules))
         self.sasl = {"user": "app", "password": self.command("access", "token", "app").strip()}
         options = self._gateway_options()
         taps = {offset: self._tap(offset + 10, offset) for offset in (24, 25)}
-        for offset, tap in taps.items():
-            self._start_gateway(offset, *options, "--advertise", tap, "--kafka-transactions")
+        folders = (Path(os.environ.get("KAFKA_GATEWAY_PROGRAMS", self.programs)), self.programs)
+        for (offset, tap), folder in zip(taps.items(), folders, strict=True):
+            program = str(folder.resolve() / "quorate")
+            print(f"    a gateway of {run(program, '--version').strip()}")
+            self._start_gateway(offset, *options, "--advertise", tap, "--kafka-transactions", program=program)
         self.address = ",".join(taps.values())
 
     def leader(self, group: int) -> Launched:

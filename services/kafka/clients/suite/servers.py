@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import os
+import signal
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -119,14 +121,26 @@ class Quorate(Server):
         cleanup.callback(self._launcher.close)
         self._endpoints = ("--endpoints", ",".join(self._launcher.endpoints))
         self._secured = ("--profile", str(folder / "secured/profile.toml"))
+        self._gateway_numbers = itertools.count(1)
+        self._new_brokers = itertools.count(100)
 
         self._launcher.start_nodes()
         self._start_secured()
         self.wait_for_nodes()
-        taps = [self._tap(30 + number, 20 + number) for number in range(2)]
-        self.address = ",".join(taps)
-        options = (*self._endpoints, "--kafka-transactions")
-        self.gateways = [self._start_gateway(20 + n, *options, "--advertise", taps[n]) for n in range(2)]
+        self.address = ",".join(self._tap(30 + number, 20 + number) for number in range(2))
+        self.gateways = [self._start_tapped_gateway(number) for number in range(2)]
+
+    def _start_tapped_gateway(self, number: int, *options: str) -> Launched:
+        common = (*self._endpoints, "--kafka-transactions", "--advertise", address(30 + number))
+        return self._start_gateway(20 + number, *common, *options)
+
+    def replace_gateway(self, number: int) -> int:
+        """Stops a gateway, and starts a new broker at its address. Returns that broker's id."""
+        self.gateways[number].signal(signal.SIGTERM)
+        self.gateways[number].wait_for_exit()
+        broker = next(self._new_brokers)
+        self.gateways[number] = self._start_tapped_gateway(number, "--broker-id", str(broker))
+        return broker
 
     def _start_secured(self) -> None:
         """The commands of docs/kafka/README.md."""
@@ -154,7 +168,7 @@ class Quorate(Server):
 
     def _start_gateway(self, offset: int, *options: str) -> Launched:
         words = ("gateway", "--kafka", address(offset), *options)
-        gateway = self._launcher.launch(f"gateway{offset - 19}", "quorate", *words)
+        gateway = self._launcher.launch(f"gateway{next(self._gateway_numbers)}", "quorate", *words)
         self.wait_for_gateway(gateway)
         return gateway
 

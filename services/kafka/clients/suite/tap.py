@@ -1,7 +1,7 @@
 """A relay between clients and a broker.
 
 It notes what clients really send, because some silently fall back to uncompressed batches or to the classic group
-protocol. It can also interrupt the commit of a transaction.
+protocol. It can also interrupt the commit of a transaction, and close all connections.
 """
 
 from __future__ import annotations
@@ -57,6 +57,14 @@ class Traffic:
     """The same keys, each with the versions in which it was sent."""
     interruptions: queue.SimpleQueue[Callable[[int], None]] = field(default_factory=queue.SimpleQueue)
     """Each is called once, with a broker's port, as soon as a commit was sent there. The client gets no answer."""
+    clients: set[socket.socket] = field(default_factory=set)
+    """The open connections."""
+
+    def disconnect(self) -> None:
+        """Closes all connections, as a broker does with idle ones."""
+        for client in self.clients.copy():
+            with contextlib.suppress(OSError):  # closed meanwhile
+                client.shutdown(socket.SHUT_RDWR)
 
 
 class Tap:
@@ -104,7 +112,9 @@ class Tap:
 
             answers = threading.Thread(target=_forward, args=(broker, client, send_answer), daemon=True)
             answers.start()
+            self._traffic.clients.add(client)
             _forward(client, broker, send_request)
+            self._traffic.clients.remove(client)
             answers.join()
 
     def _note(self, request: bytes) -> None:

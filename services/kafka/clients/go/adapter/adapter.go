@@ -19,7 +19,8 @@ type Request struct {
 	Login                                  *Login
 	Partition, Partitions                  int32
 	Count                                  int
-	Timestamp                              int64
+	Timestamp, Offset                      int64
+	Retries                                bool
 	Settings                               map[string]*string
 	Records                                []Record
 }
