@@ -1,8 +1,13 @@
 #!/usr/bin/env bash
 # The fault suite with Kafka's clients. franz-go has a run for each group protocol, and Java and librdkafka each have one with
-# KIP-848. franz-go, librdkafka and KafkaJS each have one with transactions.
+# KIP-848. franz-go, librdkafka, KafkaJS and Java each have one with transactions.
 # These must be valid, and a run with a careless client must not.
-# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the runs of groups.
+#
+#   jepsen/kafka.sh [OPTION...]         the options go to `jepsen test` in the runs of groups
+#   jepsen/kafka.sh --next-to COMMIT    only the libraries' transactions, with one gateway of that release
+#
+# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. The release is built by jepsen/upgrade.sh, unless
+# QUORATE_RELEASED_BIN_DIR has its programs.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
@@ -36,6 +41,21 @@ transactions() {
   good "$1: $(grep '^the transactions of' "$store/transactions-$1.txt")"
 }
 
+# under_kills LIBRARY OPTION...: the schedule begins without faults, where a worker must get no error.
+under_kills() {
+  [[ $1 == franz-go ]] || installs transactions "$1" || return 0
+  transactions "$1" --workload transactions --transactions-with "$1" --install secured --groups 2 --rate 20 \
+    --schedule "$ROOT/jepsen/scenarios/transactions-kills.json" --time-limit 75 "${@:2}"
+}
+
+if [[ ${1:-} == --next-to ]]; then
+  release=${2:?the commit of a release}
+  programs=${QUORATE_RELEASED_BIN_DIR:-$("$ROOT/jepsen/upgrade.sh" --build "$release")}
+  for library in franz-go librdkafka kafkajs java; do under_kills "$library" --gateway-programs "$programs"; done
+  rm -r "$store"
+  exit
+fi
+
 sdks=(kafka kafka-kip848)
 for library in java librdkafka; do
   if installs members "$library"; then sdks+=("kafka-$library"); fi
@@ -51,10 +71,12 @@ transactions franz-go --plan "$ROOT/jepsen/scenarios/transactions.json"
 if installs transactions librdkafka; then
   transactions librdkafka --plan "$ROOT/jepsen/scenarios/transactions-outages.json"
 fi
-if installs transactions kafkajs; then
-  transactions kafkajs --workload transactions --transactions-with kafkajs --install secured --nemesis kill,pause \
-    --rate 20 --time-limit 40 --nemesis-interval 10
-fi
+under_kills kafkajs
+under_kills java
+
+run restricted --install secured --groups 2 --services kafka --rate 20 --nemesis restricted-commits --time-limit 30 \
+  --nemesis-interval 12 || failed restricted 'commits under new limits'
+good 'no limit, quota or revocation stops a decided commit'
 
 # The nodes have no faults here, so this also shows that those of the gateways lose answers.
 run careless-kafka --sdk careless-kafka --nemesis none --time-limit 30 || true

@@ -28,25 +28,7 @@ pub struct UnderFaults {
     pub findings: &'static [&'static str],
 }
 
-const STALL: &[&str] = &["bystander-stalled", "no-progress"];
-
-pub const UNDER_FAULTS: &[UnderFaults] = &[
-    UnderFaults {
-        what: "one tenant can take a gateway's whole budget",
-        faults: &[Kind::RateQuota, Kind::LargeRequests],
-        findings: STALL,
-    },
-    UnderFaults {
-        what: "the answers of stalled tails have no common budget",
-        faults: &[Kind::StalledReaders],
-        findings: &["memory"],
-    },
-    UnderFaults {
-        what: "staged records count in no quota",
-        faults: &[Kind::OpenTransactions],
-        findings: &["quota-ignored"],
-    },
-];
+pub const UNDER_FAULTS: &[UnderFaults] = &[];
 
 /// The line to print, if this finding is known under this fault.
 #[must_use]

@@ -10,7 +10,9 @@ use quorate_jepsen::{
     say::say,
     sdk::Runner,
     suite::{
-        backend, diagnosis, doctor, drive,
+        backend,
+        bystander::Benchmark,
+        diagnosis, doctor, drive,
         exit::{BAD_ARGUMENTS, BROKEN, code, worse},
         hosts::HostOptions,
         listing,
@@ -104,6 +106,10 @@ enum Command {
                             jepsen/run.sh swarm --time-limit 0 --output json\n  \
                             jepsen/run.sh swarm --reduce jepsen/store/latest")]
     Swarm(Swarm),
+    /// Measure how much each neighbour raises the bystander's p99. It judges nothing.
+    #[command(after_help = "Examples:\n  jepsen/run.sh bystander\n  \
+                            jepsen/run.sh bystander --neighbours stalled-readers --rounds 3")]
+    Bystander(Benchmark),
     /// Check that the suite finds servers with planted faults.
     Mutants(Hunt),
     /// Check a stored run again.
@@ -185,6 +191,7 @@ fn main() -> ExitCode {
         Command::Sites(sites) => runtime.block_on(sites.run()),
         Command::Scale(scale) => runtime.block_on(scale.run()),
         Command::Swarm(swarm) => runtime.block_on(swarm.run()),
+        Command::Bystander(benchmark) => runtime.block_on(benchmark.run()).map(|()| 0),
         Command::Mutants(hunt) => runtime.block_on(hunt.run()),
         Command::Analyze { run, store } => analyze(&run.unwrap_or_else(|| store.join("latest"))),
         Command::Serve { port, store } => runtime.block_on(serve::serve(&store, port)).map(|()| 0),

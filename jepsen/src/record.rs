@@ -63,6 +63,8 @@ struct State {
     refused: Option<Instant>,
     remarks: Vec<Remark>,
     scene: Scene,
+    /// When the last turn ended.
+    recovered: Option<Moment>,
     /// By activity, since they were last taken.
     latencies: BTreeMap<String, Vec<Duration>>,
     events: Vec<Event>,
@@ -86,6 +88,7 @@ impl Recorder {
             refused: None,
             remarks: Vec::new(),
             scene: Scene::default(),
+            recovered: None,
             latencies: BTreeMap::new(),
             events: Vec::new(),
             file: BufWriter::new(file),
@@ -207,7 +210,19 @@ impl Recorder {
     }
 
     pub fn change_scene(&self, change: impl FnOnce(&mut Scene)) {
-        change(&mut self.state().scene);
+        let mut state = self.state();
+        let was_calm = state.scene.is_calm();
+        change(&mut state.scene);
+        if !was_calm && state.scene.is_calm() {
+            state.recovered = Some(self.now());
+        }
+    }
+
+    /// Whether no turn has lasted into the time since this moment.
+    #[must_use]
+    pub fn is_calm_since(&self, since: Moment) -> bool {
+        let state = self.state();
+        state.scene.is_calm() && state.recovered.is_none_or(|recovered| recovered < since)
     }
 
     /// Makes the run invalid, unless this is a known failure under the current fault. The run goes on.

@@ -16,6 +16,12 @@ pub struct Scene {
 }
 
 impl Scene {
+    /// Whether it is the time between two turns.
+    #[must_use]
+    pub fn is_calm(self) -> bool {
+        self.fault.is_none() && !self.has_operation
+    }
+
     #[must_use]
     pub fn of(turn: Turn<'_>) -> Self {
         let course = match turn {

@@ -3,7 +3,7 @@
 //! Every run has these checks, for which [`watch`] asks the nodes:
 //! - `readable`: a record with a good copy on a live node stays readable.
 //! - [`bystander`]: a group with a healthy majority serves a tenant with a light load.
-//! - `leaders`, `memory`: each term has one leader, and no process grows beyond a limit.
+//! - `leaders`, `memory`: each term has one leader, and no process outgrows the manual's formula.
 //! - `alarms`: if clients fail for long, an alarm says why, and after healing the alarms clear.
 
 mod alarms;

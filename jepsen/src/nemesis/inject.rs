@@ -127,6 +127,7 @@ impl Fault {
             Kind::StorageQuota => Self::StorageQuota { bytes: *seed.pick(&[1 << 20, 5 << 20]) },
             Kind::StalledReaders => Self::StalledReaders { streams: 128 },
             Kind::OpenTransactions => Self::OpenTransactions { producers: 16 },
+            Kind::RestrictedCommits => Self::RestrictedCommits,
             Kind::LargeRequests => Self::LargeRequests,
             Kind::KillService => Self::Kill { target: service },
             Kind::PauseService => Self::Pause { target: service, delay_ms: 0 },
@@ -201,6 +202,7 @@ impl Fault {
             Self::OpenTransactions { producers } => {
                 neighbours::transactions::leave_open(strike, producers).await
             }
+            Self::RestrictedCommits => neighbours::decided::restrict(strike).await,
             Self::LargeRequests => neighbours::large::send(strike).await,
             Self::Transfer => consensus::transfer(strike).await,
             Self::Snapshot => consensus::snapshot(strike).await,

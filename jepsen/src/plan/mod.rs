@@ -141,6 +141,7 @@ impl Plan {
             }
         }
         reasons.extend(archive::conflicts(self));
+        reasons.extend(gateways::conflicts(self));
         reasons.extend(past::conflicts(self));
         let needs = self.needs();
         if needs.contains(&Need::Power) && needs.contains(&Need::SmallDisks) {

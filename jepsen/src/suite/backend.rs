@@ -34,7 +34,7 @@ pub fn settle(options: &mut Options, needs: &BTreeSet<Need>) -> Result<()> {
     if options.backend == Some(Backend::Ssh) {
         return reach(options);
     }
-    if needs.contains(&Need::Service(Service::Kafka)) {
+    if needs.contains(&Need::Service(Service::Kafka)) || needs.contains(&Need::Transactions) {
         kafka::client_program()?;
     }
     for need in needs {

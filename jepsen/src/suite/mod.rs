@@ -1,6 +1,7 @@
 //! The `jepsen` program: options, runs, their store and their results.
 
 pub mod backend;
+pub mod bystander;
 pub mod counterpart;
 pub mod diagnosis;
 pub mod doctor;

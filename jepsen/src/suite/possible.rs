@@ -66,6 +66,9 @@ pub fn check_possible(options: &Options) -> Result<BTreeSet<Need>> {
             program.in_folder(folder).context("--past-programs")?;
         }
     }
+    if let Some(folder) = &topology.gateway_programs {
+        Program::Cli.in_folder(folder).context("--gateway-programs")?;
+    }
     let has_only_nodes = topology.is_plain()
         && topology.services.is_empty()
         && topology.set.is_empty()

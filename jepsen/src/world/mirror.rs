@@ -51,6 +51,9 @@ pub const GRAIN_MS: u64 = 2;
 /// The principal that may only replicate.
 const PRINCIPAL: &str = "mirror";
 
+/// The principal that may also drain Kafka's transactions.
+const DRAINER: &str = "drainer";
+
 /// The state of the path from a machine to all nodes of a site.
 #[derive(Clone, Copy, Debug)]
 pub enum Route {
@@ -68,9 +71,7 @@ pub(super) async fn start(world: &World) -> Result<()> {
     if sites.is_empty() {
         return Ok(());
     }
-    let rules: Vec<_> = whole_patterns().map(|pattern| format!("replicate:{pattern}")).collect();
-    let rules: Vec<_> = rules.iter().map(String::as_str).collect();
-    try_join_all(sites.iter().map(|site| site.add_principal(PRINCIPAL, &rules))).await?;
+    add_principal(&sites, PRINCIPAL, &[]).await?;
     for (pair, link) in sites.windows(2).zip([LINK, CHAIN]) {
         let mut create = pair[1].cli(&["mirror", "create", link, "--from"])?;
         create.arg(pair[0].profile());
@@ -82,6 +83,13 @@ pub(super) async fn start(world: &World) -> Result<()> {
         run(world, &command(world, 2, Some(1), &["run", CHAIN])?)?;
     }
     Ok(())
+}
+
+/// Adds a principal that may replicate the links' logs, and has further rules.
+async fn add_principal(sites: &[Arc<Cluster>], name: &str, further: &[&str]) -> Result<()> {
+    let rules: Vec<_> = whole_patterns().map(|pattern| format!("replicate:{pattern}")).collect();
+    let rules: Vec<_> = rules.iter().map(String::as_str).chain(further.iter().copied()).collect();
+    try_join_all(sites.iter().map(|site| site.add_principal(name, &rules))).await.map(drop)
 }
 
 /// The sites that links join, by their numbers. There are none once one of them is destroyed.
@@ -115,21 +123,39 @@ pub fn runners(world: &World) -> Vec<Arc<Machine>> {
 
 /// `quorate mirror` at a site, as the principal that may only replicate.
 pub fn command(world: &World, site: usize, from: Option<usize>, words: &[&str]) -> Result<Command> {
+    command_as(PRINCIPAL, world, site, from, words)
+}
+
+/// The switch away from the current source, with the permissions to drain its transactions.
+pub async fn draining_switch(world: &World) -> Result<Command> {
+    add_principal(&sites(world), DRAINER, &["read,append:_kafka/*"]).await?;
+    let source = world.source();
+    command_as(DRAINER, world, 1 - source, Some(source), &["switch", LINK, "--timeout", "30s"])
+}
+
+fn command_as(
+    principal: &str,
+    world: &World,
+    site: usize,
+    from: Option<usize>,
+    words: &[&str],
+) -> Result<Command> {
     let site = world.site(site);
     let mut command = site.cli(&["mirror"])?;
-    command.args(words).args(["--output", "json"]).env("QUORATE_PROFILE", profile(&site)?);
+    command.args(words).args(["--output", "json"]);
+    command.env("QUORATE_PROFILE", profile(&site, principal)?);
     if let Some(from) = from {
-        command.arg("--from").arg(profile(&world.site(from))?);
+        command.arg("--from").arg(profile(&world.site(from), principal)?);
     }
     Ok(command)
 }
 
-/// The profile of that principal, with the current members.
-fn profile(site: &Cluster) -> Result<PathBuf> {
+/// The profile of a principal, with the current members.
+fn profile(site: &Cluster, principal: &str) -> Result<PathBuf> {
     if !site.is_secured() {
         return Ok(site.profile());
     }
-    let path = site.own(&format!("{PRINCIPAL}.toml"));
+    let path = site.own(&format!("{principal}.toml"));
     let text = fs::read_to_string(&path)?;
     let (_, credentials) = text.split_once('\n').context("a profile begins with its endpoints")?;
     // A runner may be reading it.

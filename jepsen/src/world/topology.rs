@@ -82,6 +82,9 @@ pub struct Topology {
     /// Services, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub services: Vec<Service>,
+    /// A folder with quorate of an earlier release, which runs the first Kafka gateway of each site.
+    #[arg(long, value_name = "FOLDER")]
+    pub gateway_programs: Option<PathBuf>,
     /// The Kafka gateways accept transactions.
     #[arg(skip)]
     pub kafka_transactions: bool,
@@ -117,6 +120,7 @@ impl Default for Topology {
             past: false,
             past_programs: None,
             services: Vec::new(),
+            gateway_programs: None,
             kafka_transactions: false,
             archiving: Archiving::default(),
             soak: None,

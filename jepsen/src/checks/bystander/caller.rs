@@ -63,19 +63,27 @@ impl Caller {
         Self { world, log, tally, is_created: false, fresh: VecDeque::new() }
     }
 
-    /// Runs until it is aborted. A record is retried until it succeeds, so that small records can't
-    /// hide the failure of large ones.
+    /// Runs until it is aborted.
     pub(super) async fn run(mut self, mut connection: Connection, large_bytes: usize) {
         for number in 1_u64.. {
-            let is_large = number.is_multiple_of(LARGE_ONE_IN);
-            let bytes = if is_large { large_bytes } else { SMALL_BYTES };
-            let value = Bytes::from(quorate_local::noise(number, bytes));
             let began = Instant::now();
-            while let Err(why) = self.send(&mut connection, value.clone()).await {
-                self.tally.lock().error = Some(format!("{why:#}"));
-                sleep(PAUSE).await;
-            }
+            self.deliver(&mut connection, number, large_bytes).await;
             self.count(began.elapsed());
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Retries a record until it succeeds, so that small records can't hide the failure of large ones.
+    pub(super) async fn deliver(
+        &mut self,
+        connection: &mut Connection,
+        number: u64,
+        large_bytes: usize,
+    ) {
+        let bytes = if number.is_multiple_of(LARGE_ONE_IN) { large_bytes } else { SMALL_BYTES };
+        let value = Bytes::from(quorate_local::noise(number, bytes));
+        while let Err(why) = self.send(connection, value.clone()).await {
+            self.tally.lock().error = Some(format!("{why:#}"));
             sleep(PAUSE).await;
         }
     }

@@ -24,7 +24,7 @@ const MOST_LATE_LEADERS: usize = 1;
 
 /// How the bystander calls a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Way {
+pub enum Way {
     /// A digest marker is committed like an append, but also in a group without logs.
     Marker,
     Sdk,

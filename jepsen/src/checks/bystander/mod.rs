@@ -4,6 +4,7 @@
 //! - `control`, `stopwatch`: a clock that stands still while the machine is too busy for a fair verdict.
 //! - `judge`: what one group owes it. Pure.
 //! - `status`: whether `quorate status` tells the truth about an outage.
+//! - `timed`: the same calls at a higher rate, for the benchmark.
 
 mod caller;
 mod control;
@@ -11,6 +12,7 @@ mod judge;
 mod probes;
 mod status;
 mod stopwatch;
+mod timed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,8 +26,12 @@ pub(super) use self::{
     control::{Control, Tick},
     probes::{add_principals, stuck_groups},
 };
+pub use self::{
+    judge::Way,
+    timed::{Sample, TimedCalls},
+};
 use self::{
-    judge::{Judge, Outcome, Seen, Served, Way},
+    judge::{Judge, Outcome, Seen, Served},
     probes::Probes,
 };
 use crate::{

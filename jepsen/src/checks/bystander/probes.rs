@@ -23,12 +23,12 @@ use crate::{
     },
 };
 
-const PRINCIPAL: &str = "bystander";
+pub(super) const PRINCIPAL: &str = "bystander";
 
 const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Such a record stays in a segment of the Raft log.
-const LARGE_BYTES: usize = 40 << 10;
+pub(super) const LARGE_BYTES: usize = 40 << 10;
 
 /// On slow links and small disks, a large record only has to need several packets.
 const MODEST_BYTES: usize = 4 << 10;
@@ -151,7 +151,7 @@ impl Drop for Probes {
     }
 }
 
-fn client(site: &Cluster) -> Result<Client> {
+pub(super) fn client(site: &Cluster) -> Result<Client> {
     let mut builder = Client::builder().endpoints(site.urls());
     if site.is_secured() {
         let token = site.own(&format!("{PRINCIPAL}.token"));

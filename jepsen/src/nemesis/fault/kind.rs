@@ -115,6 +115,8 @@ named! {
         StalledReaders = "stalled-readers",
         /// Adds a tenant that leaves Kafka transactions open.
         OpenTransactions = "open-transactions",
+        /// Adds a tenant that loses its capacity and its permissions in the middle of its commits.
+        RestrictedCommits = "restricted-commits",
         /// Adds a tenant that sends the largest legal requests.
         LargeRequests = "large-requests",
         /// Kills a service (SIGKILL).
@@ -166,6 +168,9 @@ impl Kind {
             Self::RateQuota | Self::StorageQuota => &[Need::Secured],
             Self::StalledReaders | Self::LargeRequests => &[],
             Self::OpenTransactions => &[Need::Service(Service::Kafka), Need::Transactions],
+            Self::RestrictedCommits => {
+                &[Need::Secured, Need::Service(Service::Kafka), Need::Transactions]
+            }
             Self::Member => &[Need::Newcomers, Need::Links],
             Self::KillService | Self::PauseService => &[Need::AnyService],
             Self::IsolateService => &[Need::AnyService, Need::Links],
@@ -185,6 +190,7 @@ impl Kind {
                 | Self::ColdReplay
                 | Self::ColdRows
                 | Self::OpenTransactions
+                | Self::RestrictedCommits
                 | Self::LargeRequests
         )
     }

@@ -192,6 +192,8 @@ pub enum Fault {
         /// At each gateway.
         producers: usize,
     },
+    /// Another tenant loses its capacity and its permissions in the middle of its commits.
+    RestrictedCommits,
     /// Another tenant sends the largest legal requests.
     LargeRequests,
     /// The members change.
@@ -253,6 +255,7 @@ impl Fault {
             Self::StorageQuota { .. } => Kind::StorageQuota,
             Self::StalledReaders { .. } => Kind::StalledReaders,
             Self::OpenTransactions { .. } => Kind::OpenTransactions,
+            Self::RestrictedCommits => Kind::RestrictedCommits,
             Self::LargeRequests => Kind::LargeRequests,
             Self::ArchiveRot => Kind::ArchiveRot,
             Self::RefuseCommits => Kind::RefuseCommits,

@@ -3,6 +3,7 @@
 //! A neighbour impairs no machine, so everybody else must be served as usual. The checks of every
 //! run judge that. Each fault gets a new [`tenant`], and counts its effects in a [`tally`].
 
+pub(super) mod decided;
 pub(super) mod large;
 pub(super) mod quotas;
 pub(super) mod readers;

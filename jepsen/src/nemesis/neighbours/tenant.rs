@@ -1,6 +1,6 @@
 //! A neighbour's principal, its topic and its connections.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{cell::Cell, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use futures::future::try_join_all;
@@ -18,7 +18,7 @@ use crate::{
     wait::{TIMEOUT, until_slowly},
     world::{
         cluster::Cluster,
-        kafka::{Connection, Gateways, KafkaUser},
+        kafka::{Connection, Gateways, KafkaUser, ProducerSettings, TransactionalProducer},
     },
 };
 
@@ -61,6 +61,7 @@ pub(super) struct Tenant {
     pub(super) tally: Tally,
     principal: String,
     terms: Terms,
+    is_revoked: Cell<bool>,
 }
 
 impl Tenant {
@@ -80,6 +81,7 @@ impl Tenant {
             tally: Tally::default(),
             principal,
             terms,
+            is_revoked: Cell::new(false),
         })
     }
 
@@ -111,7 +113,16 @@ impl Tenant {
 
     pub(super) async fn remove(&self) -> Result<()> {
         self.delete_logs().await?;
-        self.change_access(&["revoke", &self.principal]).await
+        self.revoke().await
+    }
+
+    /// Removes its principal, unless that was done.
+    pub(super) async fn revoke(&self) -> Result<()> {
+        if !self.is_revoked.get() {
+            self.change_access(&["revoke", &self.principal]).await?;
+            self.is_revoked.set(true);
+        }
+        Ok(())
     }
 
     pub(super) async fn delete_logs(&self) -> Result<()> {
@@ -141,6 +152,17 @@ impl Tenant {
         self.site.is_secured().then(|| self.site.own(&format!("{}.token", self.principal)))
     }
 
+    /// Begins a new epoch of a transactional id, for its topic.
+    pub(super) async fn start_producer(
+        &self,
+        gateway: &Gateway,
+        id: &str,
+        transaction_timeout: Duration,
+    ) -> Result<TransactionalProducer> {
+        let settings = ProducerSettings { id, topic: &self.topic, transaction_timeout };
+        TransactionalProducer::start(gateway.connect().await?, settings).await
+    }
+
     /// A client of the SDK, with its credentials.
     pub(super) fn client(&self) -> Result<Client> {
         let mut builder = Client::builder().endpoints(self.site.urls());
@@ -151,8 +173,17 @@ impl Tenant {
     }
 }
 
+/// Aims at the site that accepts appends, unless gateways serve the fault's own.
+pub(super) fn aim_at_gateways(strike: &mut Strike<'_>) {
+    // A site that is being restored has none yet, and with `--follow` a mirror has none.
+    if serving_gateways(strike).is_none() {
+        strike.site = strike.world.site(strike.world.source());
+        strike.group %= strike.site.known_groups();
+    }
+}
+
 /// The number of the fault's site with its gateways, if any serve it.
-pub(super) fn serving_gateways(strike: &Strike<'_>) -> Option<(usize, Gateways)> {
+fn serving_gateways(strike: &Strike<'_>) -> Option<(usize, Gateways)> {
     let world = strike.world;
     let (site, _) = world.sites().into_iter().find(|(_, site)| Arc::ptr_eq(site, &strike.site))?;
     let gateways = world.gateways(site)?;

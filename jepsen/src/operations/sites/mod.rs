@@ -1,6 +1,7 @@
 //! Operations on sites with a mirror between them.
 //!
 //! - `switch`, `promote`, `rejoin`: changes of the site that accepts appends.
+//! - `transactions`: a switch under Kafka's transactional producers.
 //! - `outages`: faults of one of the runner's paths, or of both sites at once.
 //! - `outbox`: a writer that stages its records on its own disk.
 
@@ -9,6 +10,7 @@ mod outbox;
 mod promote;
 mod rejoin;
 mod switch;
+mod transactions;
 
 use super::{Course, Operation};
 use crate::{
@@ -50,6 +52,14 @@ pub(super) const ALL: &[Operation] = &[
         workload: Some(Workload::Sites),
         course: Course::Scripted,
         run: |context| Box::pin(switch::killed(context)),
+    },
+    Operation {
+        name: "drained-switch",
+        what: "Switches sites while Kafka's transactional producers keep running.",
+        needs: &[MIRROR, Need::Transactions],
+        workload: None,
+        course: Course::Scripted,
+        run: |context| Box::pin(transactions::switch(context)),
     },
     Operation {
         name: "max-loss",

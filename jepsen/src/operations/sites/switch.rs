@@ -97,7 +97,7 @@ pub(super) fn any_group(context: &Context<'_>, site: usize) -> Place {
 
 /// Switches, and moves the clients. A producer then repeats a request from before the switch, as if
 /// the answer had been lost.
-async fn with_clients(
+pub(super) async fn with_clients(
     context: &Context<'_>,
     switch: impl Future<Output = Result<()>>,
 ) -> Result<()> {

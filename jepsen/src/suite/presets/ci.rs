@@ -41,8 +41,7 @@ pub fn in_service(store: &Path, seed: u64) -> Result<Plan> {
 }
 
 fn fit_kafka(mut plan: Plan) -> Plan {
-    if std::process::Command::new("go").arg("version").output().is_err() {
-        say("SKIPPED kafka-faults: Kafka's clients need Go\n");
+    if !super::can_run_kafka() {
         plan.topology.services.retain(|service| *service != Service::Kafka);
         plan.clients.workload.retain(|workload| *workload != Workload::Application);
     }

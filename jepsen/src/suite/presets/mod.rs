@@ -6,7 +6,7 @@ pub mod installed;
 pub mod scale;
 pub mod sites;
 
-use std::{path::Path, time::Instant};
+use std::{path::Path, process::Command, time::Instant};
 
 use anyhow::Result;
 use futures::{StreamExt as _, stream};
@@ -20,6 +20,15 @@ use crate::{
         options::{Backend, Options},
     },
 };
+
+/// Whether this machine can build the suite's Kafka client. If not, that is reported as skipped.
+fn can_run_kafka() -> bool {
+    let has_go = Command::new("go").arg("version").output().is_ok();
+    if !has_go {
+        say("SKIPPED kafka-faults: Kafka's clients need Go\n");
+    }
+    has_go
+}
 
 /// Runs plans on loopback, `parallel` at a time, and stores them under `name`. Returns the exit
 /// code: 0 if all are valid, and otherwise 1.

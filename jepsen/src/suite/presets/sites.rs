@@ -128,6 +128,8 @@ enum Case {
     Switch,
     /// A planned switch that is killed after the seal, and repeated.
     KilledSwitch,
+    /// A planned switch while Kafka's transactional producers keep running (needs Go).
+    DrainedSwitch,
     /// A forced promotion while the old site accepts appends, and a rejoin.
     Promote,
     /// The same with --max-loss.
@@ -151,6 +153,9 @@ impl Sites {
         let mut cases = self.faults.clone();
         if cases.is_empty() {
             cases = Case::value_variants().to_vec();
+            if !super::can_run_kafka() {
+                cases.retain(|case| *case != Case::DrainedSwitch);
+            }
             Seed::new(seed).fork("order").shuffle(&mut cases);
         }
         plan(&cases, 2 + u8::from(self.chain), seed)
@@ -174,6 +179,7 @@ impl Case {
             Self::Clocks => "site-clocks",
             Self::Switch => "distant-switch",
             Self::KilledSwitch => "killed-switch",
+            Self::DrainedSwitch => "drained-switch",
             Self::Promote => "promote",
             Self::MaxLoss => "max-loss",
             Self::Outbox => "outbox",

@@ -6,7 +6,9 @@
 //! - `writer`: a producer without a group, which has several batches in flight.
 //! - `evidence`: what they have sent and seen.
 //! - `checker`: the rules.
+//! - `calm`: the errors that a worker must not get without a fault.
 
+mod calm;
 mod checker;
 #[cfg(test)]
 mod checker_tests;
@@ -35,7 +37,6 @@ use self::{
 use super::kafka::Protocol;
 use crate::{
     finding::Finding,
-    record::Recorder,
     sdk::Runner,
     wait::{TIMEOUT, until_slowly},
     world::{World, kafka::Library},
@@ -52,7 +53,7 @@ impl Cast {
     fn of(library: Library) -> Self {
         let usual = Self { groups: &Protocol::ALL, workers_per_group: 2, writers: &[] };
         match library {
-            Library::FranzGo => usual,
+            Library::FranzGo | Library::Java => usual,
             Library::Librdkafka => Self {
                 writers: &[Sequences::Restart, Sequences::Restart, Sequences::Continue],
                 ..usual
@@ -72,7 +73,6 @@ const CURSOR_PREFIX: &str = "_progress.txn.";
 #[derive(Debug)]
 pub(super) struct TransactionsLoad {
     scene: Arc<Scene>,
-    recorder: Recorder,
     feeder: JoinSet<Result<()>>,
     writers: JoinSet<Result<()>>,
     /// The workers and the readers, which end only if they fail.
@@ -90,14 +90,14 @@ impl TransactionsLoad {
             library,
             groups: cast.groups,
             dir: world.dir.clone(),
+            recorder: world.recorder.clone(),
+            has_released_gateway: world.topology.gateway_programs.is_some(),
             evidence: Default::default(),
             last_error: Default::default(),
             is_ending: Default::default(),
         });
-        let recorder = world.recorder.clone();
         let mut load = Self {
             scene: scene.clone(),
-            recorder,
             feeder: JoinSet::new(),
             writers: JoinSet::new(),
             clients: JoinSet::new(),
@@ -114,7 +114,7 @@ impl TransactionsLoad {
         for (number, &sequences) in (0..).zip(cast.writers) {
             let seed = seed.fork(&format!("writer {number}"));
             let writer = Writer::new(scene.clone(), number, sequences, seed);
-            load.writers.spawn(load.recorder.clone().noting_failure(writer.write()));
+            load.writers.spawn(scene.recorder.clone().noting_failure(writer.write()));
         }
         load.spawn(scene.clone().read_natively());
         load.spawn(scene.clone().read_with_kafka());
@@ -123,7 +123,7 @@ impl TransactionsLoad {
     }
 
     fn spawn(&mut self, client: impl Future<Output = Result<()>> + Send + 'static) {
-        self.clients.spawn(self.recorder.clone().noting_failure(client));
+        self.clients.spawn(self.scene.recorder.clone().noting_failure(client));
     }
 
     async fn create(&self) -> Result<()> {
@@ -184,11 +184,15 @@ impl TransactionsLoad {
         }
         self.insist("reading the output", async || self.complete(&mut evidence).await).await?;
         let seen = serde_json::json!({ "transactions": evidence });
-        self.recorder.add(Event::Application { at: self.recorder.moment(), site: 0, seen });
+        self.scene.recorder.add(Event::Application {
+            at: self.scene.recorder.moment(),
+            site: 0,
+            seen,
+        });
 
         let checker = Checker::new(&evidence);
         if let Err(finding) = checker.check_sequences() {
-            self.recorder.found(&finding);
+            self.scene.recorder.found(&finding);
         }
         checker.check_always()?;
         failed.transpose().context("a client panicked")?.transpose()?;
@@ -296,8 +300,8 @@ impl TransactionsLoad {
             "the transactions of the writers: {committed} committed, {unknown} without an answer"
         );
         match committed {
-            0 => self.recorder.not_covered(summary),
-            _ => self.recorder.summarize(summary),
+            0 => self.scene.recorder.not_covered(summary),
+            _ => self.scene.recorder.summarize(summary),
         }
     }
 
@@ -315,14 +319,16 @@ impl TransactionsLoad {
                 count(Outcome::Unknown),
             );
             match self.is_covered(group) {
-                true => self.recorder.summarize(summary),
-                false => self.recorder.not_covered(summary),
+                true => self.scene.recorder.summarize(summary),
+                false => self.scene.recorder.not_covered(summary),
             }
         }
         let has_read =
             |contents: &&evidence::Contents| contents.values().any(|values| !values.is_empty());
         if evidence.read.values().filter(has_read).count() < 2 {
-            self.recorder.not_covered("a reader of the transactions got no record".to_owned());
+            self.scene
+                .recorder
+                .not_covered("a reader of the transactions got no record".to_owned());
         }
     }
 }

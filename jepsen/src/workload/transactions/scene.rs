@@ -22,6 +22,7 @@ use tokio::time::sleep;
 use super::evidence::{Evidence, Input, Progress};
 use crate::{
     finding::Unhealthy,
+    record::Recorder,
     sdk::{self, Runner},
     workload::kafka::Protocol,
     world::kafka::Library,
@@ -52,6 +53,9 @@ pub(super) struct Scene {
     pub groups: &'static [Protocol],
     /// The run's folder.
     pub dir: PathBuf,
+    pub recorder: Recorder,
+    /// A gateway of 0.9.0 asks for repetitions, and aborts transactions at a rebalance.
+    pub has_released_gateway: bool,
     pub evidence: Mutex<Evidence>,
     /// Errors are normal during a fault, but the last one may explain a stall.
     pub last_error: Mutex<String>,
@@ -86,8 +90,8 @@ impl Scene {
         self.is_ending.load(Ordering::Relaxed)
     }
 
-    /// Starts a process of the library. librdkafka and `KafkaJS` can hang after a broker's restart despite their own
-    /// timeouts, so their commands end after `limit`.
+    /// Starts a process of the library. All but franz-go can hang or retry for minutes after a broker's restart, so
+    /// their commands end after `limit`.
     pub fn transactional_client(&self, limit: Duration) -> Result<sdk::Client> {
         let client = self.transactional.client(&[], &self.dir)?;
         Ok(if self.library == Library::FranzGo { client } else { client.giving_up_after(limit) })

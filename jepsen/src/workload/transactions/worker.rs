@@ -4,18 +4,17 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
-use quorate_jepsen_core::seed::Seed;
-use serde_json::json;
-use tokio::time::{sleep, timeout};
+use quorate_jepsen_core::{ids::Moment, seed::Seed};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
+    calm::{self, Failure, TRANSACTION_TIMEOUT},
     evidence::{Input, Outcome, Output, Transaction},
     scene::{INPUT, Scene, group_name, logs_of},
 };
-use crate::{finding::Unhealthy, sdk, workload::kafka::Protocol};
-
-/// It is shorter than a gateway's longest pause.
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(6);
+use crate::{finding::Unhealthy, sdk, workload::kafka::Protocol, world::kafka::Library};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -24,6 +23,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// One in so many transactions is aborted on purpose.
 const ABORT_ONE_IN: u64 = 5;
+
+/// `KafkaJS` repeats no `EndTxn`, so it gets new connections after one in so many transactions.
+const RECONNECT_ONE_IN: u64 = 4;
 
 /// What happens to the last transaction of a life, once its records are sent.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +52,8 @@ struct Staged {
     /// Its index in the evidence.
     index: usize,
     last_input: Input,
+    /// Before its first request.
+    began: Instant,
 }
 
 #[derive(Debug)]
@@ -64,6 +68,8 @@ pub(super) struct Worker {
     lives: usize,
     /// How often it has changed its transactional id.
     renamings: usize,
+    /// When its current process was started.
+    born: Moment,
 }
 
 /// A number of transactions.
@@ -74,7 +80,8 @@ fn draw_lifetime(seed: &mut Seed) -> u64 {
 impl Worker {
     pub fn new(scene: Arc<Scene>, group: Protocol, number: usize, mut seed: Seed) -> Self {
         let transactions_left = draw_lifetime(&mut seed);
-        Self { scene, group, number, seed, transactions_left, lives: 0, renamings: 0 }
+        let born = scene.recorder.moment();
+        Self { scene, group, number, seed, transactions_left, lives: 0, renamings: 0, born }
     }
 
     /// Runs one process after another. As in an application, any error ends a process.
@@ -90,6 +97,7 @@ impl Worker {
     }
 
     async fn live(&mut self) -> Result<()> {
+        self.born = self.scene.recorder.moment();
         let mut kafka = self.scene.transactional_client(COMMAND_TIMEOUT)?;
         match self.serve(&mut kafka).await {
             Err(why) if !why.is::<Unhealthy>() => leave(kafka).await.and(Err(why)),
@@ -122,12 +130,43 @@ impl Worker {
             }
             self.transactions_left = self.transactions_left.saturating_sub(1);
             if misbehaves && self.seed.one_in(ABORT_ONE_IN) {
-                kafka.result::<bool>(&json!({"do": "end", "commit": false})).await?;
+                let abort = json!({"do": "end", "commit": false});
+                self.step::<bool>(kafka, &abort, staged.began).await?;
                 self.note(staged, Outcome::Aborted);
             } else {
                 self.commit(kafka, staged).await?;
             }
+            if self.scene.library == Library::Kafkajs && self.seed.one_in(RECONNECT_ONE_IN) {
+                kafka.result::<()>(&json!({"do": "reconnect"})).await?;
+            }
         }
+    }
+
+    /// Takes a step of the transaction that `began` then. If it fails although this process has met no fault, that
+    /// may be a finding.
+    async fn step<T: DeserializeOwned>(
+        &self,
+        kafka: &mut sdk::Client,
+        command: &Value,
+        began: Instant,
+    ) -> Result<T> {
+        let since = began.elapsed();
+        let answer = kafka.exchange(command).await;
+        let failure = match &answer {
+            Ok(answer) => {
+                let code = answer["error"]["code"].as_i64();
+                code.map(|code| Failure::Refused { code, after: began.elapsed() })
+            }
+            Err(why) => (!why.is::<Unhealthy>()).then_some(Failure::Hung { since }),
+        };
+        let recorder = &self.scene.recorder;
+        if let Some(finding) = failure.and_then(|failure| calm::judge(&self.id(), failure))
+            && recorder.is_calm_since(self.born)
+            && !self.scene.has_released_gateway
+        {
+            recorder.found(&finding);
+        }
+        sdk::result_of(command, answer?)
     }
 
     /// Waits for input, and sends its outputs in a new transaction.
@@ -140,13 +179,14 @@ impl Worker {
         let logs: Vec<_> = outputs.iter().map(|output| &output.log).collect();
         let values: Vec<_> = outputs.iter().map(|output| &output.value).collect();
         let stage = json!({"do": "stage", "logs": logs, "records": values});
-        let answered: Vec<i64> = kafka.result(&stage).await?;
+        let began = Instant::now();
+        let answered: Vec<i64> = self.step(kafka, &stage, began).await?;
         let mut evidence = self.scene.evidence.lock();
         for (output, offset) in evidence.transactions[index].outputs.iter_mut().zip(answered) {
             // A negative offset means that the gateway has named none.
             output.answered = offset.try_into().ok();
         }
-        Ok(Staged { index, last_input: *inputs.last().expect("there is input") })
+        Ok(Staged { index, last_input: *inputs.last().expect("there is input"), began })
     }
 
     /// Adds a transaction to the evidence before anything of it is sent. Returns its index and its outputs.
@@ -172,7 +212,7 @@ impl Worker {
 
     async fn commit(&self, kafka: &mut sdk::Client, staged: Staged) -> Result<()> {
         self.note(staged, Outcome::Unknown);
-        if !kafka.result::<bool>(&json!({"do": "end", "commit": true})).await? {
+        if !self.step::<bool>(kafka, &json!({"do": "end", "commit": true}), staged.began).await? {
             self.note(staged, Outcome::Aborted);
             return Ok(());
         }

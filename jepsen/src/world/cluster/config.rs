@@ -63,6 +63,23 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The value of a numeric setting such as `log.cache_mb`, unless the nodes have its default.
+    #[must_use]
+    pub fn number(&self, key: &str) -> Option<u64> {
+        let value_of = |name: &str, line: &str| {
+            let (_, value) = line.split_once('=').filter(|(own, _)| own.trim() == name)?;
+            value.trim().parse().ok()
+        };
+        let from_file = || {
+            let (section, name) = key.split_once('.')?;
+            let (_, rest) = self.sections.split_once(&format!("[{section}]"))?;
+            let mut lines = rest.lines().take_while(|line| !line.starts_with('['));
+            // `init` and `join` write their own files.
+            lines.find_map(|line| value_of(name, line)).filter(|_| self.install == Install::Files)
+        };
+        self.set.iter().rev().find_map(|setting| value_of(key, setting)).or_else(from_file)
+    }
+
     pub(super) fn url(&self, address: SocketAddr) -> String {
         let scheme = if self.install == Install::Secured { "https" } else { "http" };
         format!("{scheme}://{address}")

@@ -25,10 +25,12 @@ pub enum Library {
     Librdkafka,
     /// With the classic group protocol.
     Kafkajs,
+    /// Kafka's own client, with both group protocols.
+    Java,
 }
 
 impl Library {
-    pub const ALL: [Self; 3] = [Self::FranzGo, Self::Librdkafka, Self::Kafkajs];
+    pub const ALL: [Self; 4] = [Self::FranzGo, Self::Librdkafka, Self::Kafkajs, Self::Java];
 
     /// Its name on the command line.
     #[must_use]

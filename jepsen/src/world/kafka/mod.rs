@@ -5,21 +5,28 @@ mod connection;
 mod credentials;
 mod library;
 pub mod produce;
+mod transaction;
 mod wire;
 
 use std::{
-    collections::BTreeSet, ffi::OsString, net::SocketAddr, path::PathBuf, process::Command,
+    collections::BTreeSet,
+    ffi::OsString,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
     sync::Arc,
 };
 
 use anyhow::{Result, ensure};
 use quorate_local::program;
 
+use self::connection::Login;
 pub use self::{
     client::{RUNNER_SCRIPT, client_program},
     connection::{Connection, accepted},
     credentials::client_token,
     library::Library,
+    transaction::{ProducerSettings, TransactionalProducer},
     wire::KafkaUser,
 };
 use super::{
@@ -28,6 +35,7 @@ use super::{
     commands,
     machine::Machine,
     needs::Need,
+    programs::Program,
     rack::Port,
     topology::Service,
 };
@@ -86,7 +94,8 @@ impl World {
         let has_transactions =
             self.topology.kafka_transactions || self.rack.provides(Need::Transactions);
         for (id, machine) in (1..).zip(&gateways.machines) {
-            let mut command = gateways.command(id, machine, &profiles)?;
+            let release = self.topology.gateway_programs.as_deref().filter(|_| id == 1);
+            let mut command = gateways.command(id, machine, &profiles, release)?;
             command.args(has_transactions.then_some("--kafka-transactions"));
             machine.install(&command);
             machine.start()?;
@@ -158,6 +167,17 @@ impl Gateways {
         self.machines.iter().map(|machine| self.site.rack.advertised(machine.number, Port::Client))
     }
 
+    /// Connects as the principal of Kafka's clients. `number` counts modulo the gateways.
+    pub async fn connect(&self, number: usize) -> Result<Connection> {
+        let login = self.site.is_secured().then(|| Login {
+            authorities: self.site.own("ca.pem"),
+            principal: credentials::CLIENT.to_owned(),
+            token: self.client_token.clone(),
+        });
+        let address = self.addresses().nth(number % self.machines.len());
+        Connection::open(address.expect("each machine has an address"), login.as_ref()).await
+    }
+
     /// Restarts all gateways, and waits until they answer.
     pub async fn restart(&self) -> Result<()> {
         for machine in &self.machines {
@@ -167,10 +187,21 @@ impl Gateways {
         self.until_answering().await
     }
 
-    fn command(&self, id: u32, machine: &Machine, profiles: &[PathBuf]) -> Result<Command> {
+    /// `release` is the folder of another release's programs.
+    fn command(
+        &self,
+        id: u32,
+        machine: &Machine,
+        profiles: &[PathBuf],
+        release: Option<&Path>,
+    ) -> Result<Command> {
         let listening = self.site.rack.listening(machine.number, Port::Client).to_string();
         let advertised = self.site.rack.advertised(machine.number, Port::Client).to_string();
-        let mut command = self.site.cli(&["gateway", "--broker-id", &id.to_string()])?;
+        let mut command = match release {
+            Some(folder) => program::command(Program::Cli.in_folder(folder)?),
+            None => self.site.cli(&[])?,
+        };
+        command.args(["gateway", "--broker-id", &id.to_string()]).env("NO_PROXY", "*");
         command.args(["--kafka", &listening, "--advertise", &advertised]);
         // For KIP-848, the same session as the suite's classic members ask for.
         command.args(["--kafka-session-timeout", "6s"]);
