@@ -24,8 +24,6 @@ fn attributes(name: &str) -> Option<Attributes> {
 #[tokio::test]
 async fn a_rule_about_a_topic_covers_its_partitions_and_the_principals_own_logs() {
     let (cluster, leader) = closed("").await;
-    cluster
-        .await;
     let app = principal("app", &[("read,append,create", "t/#")]);
     change(&cluster, leader, "root", vec![app], &[]).await.expect("the administrator");
     for (caller, name, attribute) in
