@@ -10,6 +10,7 @@
 //! | [`access`] | changing principals, and copying them between clusters |
 //! | [`findings`] | the report of a drill |
 //! | [`overdue`] | what would expire at once by its dates |
+//! | [`transactions`] | the Kafka transactions that a restore or a promotion may have torn |
 //! | [`input`] | from bytes to batches of records |
 //! | [`output`] | tables, records, units, the progress bar |
 //! | [`views`] | logs, retention and cursors as JSON |
@@ -40,6 +41,7 @@ pub mod sdk;
 pub mod service;
 pub mod shell;
 pub mod target;
+pub mod transactions;
 pub mod ttl;
 pub mod views;
 

@@ -58,6 +58,9 @@ pub enum Error {
     /// A switch can't copy a group of the source.
     #[error("the source can't be copied: {0}")]
     Stuck(String),
+    /// A switch has given up because of Kafka's transactions. The other site is the source.
+    #[error("{0}")]
+    Transactions(String),
     /// The source of this link has gone back in time.
     #[error(
         "link {0:?} has stopped, because its source has gone back in time. The copies are unchanged; \

@@ -17,6 +17,8 @@ pub enum Event {
     CaughtUp,
     /// Something failed, and will be tried again.
     Problem(String),
+    /// What a switch does about Kafka's transactions.
+    Draining(String),
     /// The old source refuses writes.
     Sealed { term: u64 },
     /// The old source has returned after the promoted site deleted the link, which exists again.
@@ -40,6 +42,7 @@ impl fmt::Display for Event {
             Self::Behind { records } => write!(f, "catching up; records to copy: {records}"),
             Self::CaughtUp => write!(f, "caught up"),
             Self::Problem(problem) => write!(f, "{problem}; trying again"),
+            Self::Draining(text) => f.write_str(text),
             Self::Sealed { term } => write!(f, "the old source is sealed with term {term}"),
             Self::Revived => {
                 write!(f, "the old source is back, so the promoted site has the link again")

@@ -11,7 +11,8 @@
 //! | `packer` | turns cuts into requests, keeping atomic changes together; no I/O |
 //! | `run` | one runner's turn at a link: a lane for each source group, a prover for each target node |
 //! | `service` | the runner: standby, direction, outages |
-//! | `failover`, `loss` | switch and forced promotion; what a promotion lost, and the rejoin |
+//! | `switch`, `drain` | the planned switch; how it waits for Kafka's transactions |
+//! | `failover`, `loss` | the forced promotion; what a promotion lost, and the rejoin |
 //! | `agreement`, `follow`, `retired` | up to where two sites agree; giving a copy another source; an old site that returns late |
 //! | `topics`, `lost_topics` | extending a link to whole topics; the topics in a loss |
 //! | `error`, `event`, `observation` | what callers are told |
@@ -20,6 +21,7 @@
 mod agreement;
 #[cfg(feature = "commands")]
 pub mod commands;
+mod drain;
 mod ending;
 mod error;
 mod event;
@@ -36,6 +38,7 @@ mod run;
 mod service;
 mod site;
 mod status;
+mod switch;
 mod topics;
 
 use std::{sync::Arc, time::Duration};
@@ -44,16 +47,19 @@ use quorate_client::Client;
 pub use quorate_client::copy::LinkLimits as Limits;
 
 pub use self::{
+    drain::Transactions,
     ending::{Copies, Deleted, delete},
     error::{Error, Result},
     event::Event,
-    failover::{Preview, Switched, preview, promote, source_answers},
+    failover::{Preview, preview, promote, source_answers},
     follow::Surplus,
     links::set_limits,
     loss::{Loss, LostLog, Sink},
     lost_topics::LostTopic,
     observation::Observation,
+    site::CommitCursor,
     status::{Link, Role, Status, status},
+    switch::Switched,
 };
 
 /// A link between two sites.

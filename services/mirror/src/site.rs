@@ -7,11 +7,12 @@ use futures::future::{BoxFuture, join, join_all, try_join_all};
 use quorate_client::{
     Client, ErrorKind, LogInfo,
     copy::{
-        Change, ChangeLinkResponse, Cut, CutEnd, LinkKey, LinkNotice, LinkRole, LinkStatus,
-        ListLinksResponse, Open,
+        Change, ChangeLinkResponse, CursorState, Cut, CutEnd, LinkKey, LinkNotice, LinkRole,
+        LinkStatus, ListLinksResponse, Open,
     },
 };
 use quorate_proto::{
+    kafka::TRANSACTION_CURSOR_PREFIX,
     patterns,
     route::{AUDIT_LOG, Layout},
     topics::is_site_local,
@@ -41,10 +42,19 @@ pub(crate) struct Site {
 }
 
 /// A site's logs of a link, without their records.
+#[derive(Default)]
 pub(crate) struct Listing {
     pub logs: BTreeMap<String, LogInfo>,
     /// For each available group, in order.
     pub ends: Vec<CutEnd>,
+    pub commits: Vec<CommitCursor>,
+}
+
+/// The cursor that records how much of a Kafka transaction a partition has.
+#[derive(Clone, Debug)]
+pub struct CommitCursor {
+    pub log: String,
+    pub cursor: CursorState,
 }
 
 pub(crate) fn is_copy(row: &LinkStatus) -> bool {
@@ -281,25 +291,31 @@ impl Site {
     }
 
     /// A linearizable view of one group's logs.
-    pub async fn list_group(
-        &self,
-        group: u32,
-        patterns: &[String],
-    ) -> Result<(Vec<LogInfo>, CutEnd)> {
+    pub async fn list_group(&self, group: u32, patterns: &[String]) -> Result<Listing> {
         let open = Open { group, patterns: patterns.to_vec(), ..Open::default() };
         let mut export = self.client.export(open, Vec::new()).await?;
         if export.opened().groups > self.groups {
             return Err(Error::Split);
         }
         export.request(Cut { without_batches: true });
-        let mut logs = Vec::new();
+        let is_own = |log: &LogInfo| is_site_local(&log.name) && log.mirror.is_empty();
+        let mut listing = Listing::default();
         loop {
             let response = export.next().await?;
-            let infos = response.changes.into_iter().filter_map(|change| change.state?.info);
-            let is_own = |log: &LogInfo| is_site_local(&log.name) && log.mirror.is_empty();
-            logs.extend(infos.filter(|info| info.name != AUDIT_LOG && !is_own(info)));
+            for change in response.changes {
+                let info = change.state.and_then(|state| state.info);
+                if let Some(info) = info.filter(|info| info.name != AUDIT_LOG && !is_own(info)) {
+                    listing.logs.insert(info.name.clone(), info);
+                }
+                for cursor in change.cursors {
+                    if cursor.name.starts_with(TRANSACTION_CURSOR_PREFIX) {
+                        listing.commits.push(CommitCursor { log: change.name.clone(), cursor });
+                    }
+                }
+            }
             if let Some(end) = response.end {
-                return Ok((logs, end));
+                listing.ends.push(end);
+                return Ok(listing);
             }
         }
     }
@@ -312,9 +328,13 @@ impl Site {
         Box::pin(async move {
             let available = (0..self.groups).filter(|group| !self.missing_groups.contains(group));
             let groups = try_join_all(available.map(|group| self.list_group(group, patterns)));
-            let (logs, ends): (Vec<_>, _) = groups.await?.into_iter().unzip();
-            let logs = logs.into_iter().flatten().map(|log| (log.name.clone(), log)).collect();
-            Ok(Listing { logs, ends })
+            let mut all = Listing::default();
+            for Listing { logs, ends, commits } in groups.await? {
+                all.logs.extend(logs);
+                all.ends.extend(ends);
+                all.commits.extend(commits);
+            }
+            Ok(all)
         })
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_client::{LogInfo, copy::LinkRole};
 use quorate_kit::exit::Failure;
 use quorate_proto::{
+    kafka::TRANSACTION_LOG_PREFIX,
     patterns,
     route::{AUDIT_LOG, Layout},
     topics,
@@ -20,8 +21,6 @@ use super::{
 
 /// Of the logs of Kafka's gateways, only these and those of transactions are of use in another cluster.
 const KAFKA_GROUPS: &str = "_kafka/groups/";
-/// Tables named `{N}`, and their staging logs `{N}/NAME`.
-const KAFKA_TRANSACTIONS: &str = "_kafka/txn/";
 
 /// Leaves out the gateways' logs that the target has or doesn't need, unless `--logs` names them.
 pub(super) fn skip_gateway_logs(
@@ -37,7 +36,9 @@ pub(super) fn skip_gateway_logs(
         target.logs.get(&log.name).map(|other| other.incarnation == label.incarnation(&log.name))
     };
     let is_useful = |log: &Log| {
-        [KAFKA_GROUPS, KAFKA_TRANSACTIONS].iter().any(|prefix| log.info.name.starts_with(prefix))
+        [KAFKA_GROUPS, TRANSACTION_LOG_PREFIX]
+            .iter()
+            .any(|prefix| log.info.name.starts_with(prefix))
     };
     logs.retain(|log| !is_optional(log) || is_useful(log) || is_ours(log) == Some(true));
     let foreign = logs.iter().filter(|log| is_optional(log) && is_ours(log) == Some(false));
@@ -55,27 +56,18 @@ pub(super) fn skip_gateway_logs(
 
 /// The table of Kafka's transactions that the log is, or belongs to.
 fn transactions_table(log: &Log) -> Option<&str> {
-    log.info.name.strip_prefix(KAFKA_TRANSACTIONS)?.split('/').next()
+    log.info.name.strip_prefix(TRANSACTION_LOG_PREFIX)?.split('/').next()
 }
 
-/// Leaves out the tables that the target has, with their staging logs, and says what can happen to the last commits.
+/// Leaves out the tables that the target has, with their staging logs.
 fn skip_transactions(logs: &mut Vec<Log>, foreign: &BTreeSet<String>, notes: &mut Vec<String>) {
     let is_staging = |log: &&Log| transactions_table(log).is_some() && log.info.table.is_none();
     let is_foreign = |log: &Log| transactions_table(log).is_some_and(|it| foreign.contains(it));
-    let staging: Vec<&Log> = logs.iter().filter(is_staging).collect();
-    if staging.iter().any(|log| is_foreign(log)) {
+    if logs.iter().filter(is_staging).any(is_foreign) {
         notes.push(format!(
-            "the target keeps the tables {KAFKA_TRANSACTIONS}* of its own Kafka gateways, so a transaction \
+            "the target keeps the tables {TRANSACTION_LOG_PREFIX}* of its own Kafka gateways, so a transaction \
              that was being committed may stay incomplete; restore before any gateway starts"
         ));
-    } else if let Some(first) = staging.first()
-        && logs.iter().any(|log| log.info.group != first.info.group)
-    {
-        notes.push(
-            "each group is restored to its own moment, so the last Kafka transactions may be incomplete, \
-             or be repeated by their applications"
-                .to_owned(),
-        );
     }
     logs.retain(|log| !is_foreign(log));
 }

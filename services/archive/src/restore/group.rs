@@ -8,12 +8,15 @@ use quorate_kit::{
     options::Global,
     output::{Output, units::timestamp},
     sdk,
+    transactions::{Doubtful, FIELD},
 };
 use quorate_proto::admin::v1::{RestoreDecision, RestoreGroupRequest, RestoreGroupResponse};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{RestoreArgs, archived::Archived, confirm, plan::Log, target::Target};
+use super::{
+    RestoreArgs, archived::Archived, confirm, plan::Log, target::Target, transactions::Exposure,
+};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -53,7 +56,7 @@ impl Group {
         if !output.is_json() {
             output.print(&(self.plan().join("\n") + "\n"))?;
         }
-        let document = json!({
+        let mut document = json!({
             "group": number,
             "dry_run": args.dry_run,
             "lost_nodes": self.report.lost_nodes,
@@ -74,8 +77,16 @@ impl Group {
         }
         self.fork(survivor.map(|survivor| survivor.node_id)).await?;
         self.await_leader(output).await?;
+        let since_ms = survivor.map_or(0, |survivor| survivor.complete_until_ms);
+        let doubtful = Exposure::of_group(since_ms).doubtful(&self.client, output).await;
+        if let Some(doubtful) = &doubtful {
+            document[FIELD] = json!(doubtful);
+        }
+        let doubts = doubtful.as_ref().map(Doubtful::text).unwrap_or_default();
         output.answer(&document, || {
-            format!("group {number} is restored; restart the applications that use its logs\n")
+            format!(
+                "group {number} is restored; restart the applications that use its logs\n{doubts}"
+            )
         })
     }
 

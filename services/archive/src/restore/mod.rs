@@ -13,6 +13,7 @@
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
 //! | `group` | one group that is restored in place |
 //! | `topics` | the partitions that are taken, and those that will be missing |
+//! | `transactions` | the Kafka transactions that may be torn |
 //! | `principals` | the principals and tokens, if they are asked for |
 //! | `label` | what an unfinished log remembers, so that a restore needs no local state |
 //! | `write`, `packer` | the order of the writes, and their requests |
@@ -42,6 +43,7 @@ mod show;
 mod survivors;
 mod target;
 mod topics;
+mod transactions;
 mod write;
 
 use futures::future::LocalBoxFuture;
@@ -53,7 +55,10 @@ use quorate_kit::{
 
 pub use self::args::RestoreArgs;
 pub(crate) use self::{args::parse_pattern, pin::chain_being_restored};
-use self::{group::Group, pin::Pins, plan::Plan, principals::Principals, target::Target};
+use self::{
+    group::Group, pin::Pins, plan::Plan, principals::Principals, target::Target,
+    transactions::Exposure,
+};
 
 pub(crate) const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only";
 const CONTINUE: &str = "run the same command again to continue";
@@ -118,6 +123,8 @@ impl Run<'_> {
                 Target::inspect(global, args, lost.as_ref().map(|group| group.number)).await?;
             let mut plan = self.plan(&target, has_met_damage).await?;
             plan.notes.extend(lost.iter().flat_map(Group::archive_notes));
+            let exposure = Exposure::of(&plan, args, &target);
+            plan.notes.extend(exposure.as_ref().and_then(Exposure::note));
             let principals = match args.principals {
                 true => Some(Principals::plan(&mut plan, &target, output).await?),
                 false => None,
@@ -144,7 +151,9 @@ impl Run<'_> {
                 never = self.pins.keep_renewing(output) => match never {},
             };
             match written {
-                Ok(copied) => return self.conclude(&plan, &target, copied, principals).await,
+                Ok(copied) => {
+                    return self.conclude(&plan, &target, copied, principals, exposure).await;
+                }
                 Err(stopped) if stopped.is_damage && !has_met_damage => {
                     output.note(&format!("warning: {}; checking the rest", stopped.failure.what));
                     has_met_damage = true;
@@ -184,10 +193,14 @@ impl Run<'_> {
         target: &Target,
         copied: write::Copied,
         principals: Option<Principals>,
+        exposure: Option<Exposure>,
     ) -> Result<(), Failure> {
         self.is_unfinished = false;
         let read_commands = reads::resume(plan, target, self.output).await;
         let mut done = show::Done::new(plan, copied, read_commands);
+        if let Some(exposure) = exposure {
+            done.doubtful_transactions = exposure.doubtful(&target.client, self.output).await;
+        }
         if let Some(principals) = principals {
             done.principals = Some(principals.write().await?);
         }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_kit::output::{Align, Cell, Style, Table, units};
+use quorate_kit::{
+    output::{Align, Cell, Style, Table, units},
+    transactions::Doubtful,
+};
 use quorate_proto::topics;
 use serde::Serialize;
 
@@ -223,6 +226,8 @@ pub(super) struct Done {
     access_commands: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub principals: Option<quorate_kit::access::Copied>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub doubtful_transactions: Option<Doubtful>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     archive_read_commands: Vec<String>,
     /// An earlier restore had finished all logs.
@@ -265,6 +270,7 @@ impl Done {
             retention_commands,
             access_commands,
             principals: None,
+            doubtful_transactions: None,
             incomplete,
         }
     }
@@ -289,6 +295,7 @@ impl Done {
                 units::grouped(self.overdue_rows)
             );
         }
+        text.extend(self.doubtful_transactions.iter().map(Doubtful::text));
         text.extend(
             self.principals.iter().map(|copied| format!("\nPrincipals:\n{}", copied.text())),
         );

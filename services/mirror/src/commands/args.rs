@@ -60,8 +60,9 @@ pub(super) enum Command {
     #[command(after_help = "Example:\n  \
         quorate mirror switch dr --from eu.toml\n\n\
         Makes the checks of quorate drill link, and refuses if applications could not work here. \
-        Catches up, makes the other site read-only, copies the rest, and then opens this site for \
-        writers. A running mirror reverses its direction. If the command is interrupted, the logs \
+        Catches up, refuses new Kafka transactions, and waits up to --timeout for the open ones. Then \
+        it makes the other site read-only, copies the rest, and opens this site for writers. For the \
+        transactions, you need read and append on _kafka/* at the other site. A running mirror reverses its direction. If the command is interrupted, the logs \
         may have no writing site until you repeat it. They never have two.")]
     Switch(SwitchArgs),
     /// Make this site the source although the other is gone; records may be lost
@@ -98,7 +99,8 @@ pub(super) struct SwitchArgs {
     /// Don't extend the link to whole topics first; partitions outside it stay where they are
     #[arg(long)]
     pub allow_partial_topics: bool,
-    /// Don't check first that applications can work at this site, as quorate drill link does
+    /// Don't check first that applications can work at this site, as quorate drill link does, and
+    /// continue even if Kafka transactions don't end within --timeout
     #[arg(long)]
     pub skip_checks: bool,
 }
@@ -228,7 +230,9 @@ pub(super) struct DeleteArgs {
     Without --force, it only shows what this site has, and exits with 1. It is refused while the \
     source answers a runner: use quorate mirror switch, or quorate mirror delete --keep-copies for \
     a drill. A runner makes the old source read-only as soon as it reaches it. The logs get new \
-    incarnations, so readers and writers must start again, and --max-loss is switched off.")]
+    incarnations, so readers and writers must start again, and --max-loss is switched off. It names \
+    the Kafka transactions that may be incomplete; --other-site with the old source's profile completes \
+    that list if the site answers.")]
 pub(super) struct PromoteArgs {
     /// The link's name
     pub name: String,

@@ -9,6 +9,7 @@ use quorate_kit::{
     output::{Align, Output, Table, progress::Progress, units},
     sdk, shell,
     target::{self, Destructive, Target},
+    transactions::{Doubtful, FIELD},
 };
 use quorate_proto::{groups::name_groups, patterns::Incomplete, topics::split_name};
 use serde_json::{Value, json};
@@ -19,6 +20,7 @@ use super::{
     lost::{self, Keep, Saver},
     sites::{DIAGNOSIS_TIMEOUT, Sites},
     time, topics,
+    transactions::{self, OldSource},
 };
 use crate::{
     Error, Loss, LostLog, LostTopic, Preview, status::missing_groups, topics::name_topics,
@@ -48,6 +50,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         ))
         .advise(alternatives));
     }
+    let asked_ms = units::now_ms();
     let preview = match crate::preview(&client, name).await {
         Ok(preview) => preview,
         Err(error) => return Err(explain_outage(&client, error).await),
@@ -56,7 +59,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     if !output.is_json() {
         output.print(&preview_text(&preview, output.color)).unwrap_or_else(|e| output.fail(&e));
     }
-    let Preview { link, logs, missing_groups } = &preview;
+    let Preview { link, logs, missing_groups, .. } = &preview;
     if !missing_groups.is_empty() {
         output.note(&format!(
             "this site has no majority in {}, whose logs are not listed; a promotion leaves them out",
@@ -66,7 +69,19 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     if force && !args.skip_checks {
         checks::time::refuse_expiry(&client, name).await?;
     }
-    let term = if force { crate::promote(&client, name).await? } else { link.term };
+    let promoted = if force { crate::promote(&client, name).await } else { Ok(link.term) };
+    // This may ask the old source, so it follows the promotion.
+    let doubtful = match promoted {
+        Ok(_) | Err(Error::PartlyPromoted(_)) => {
+            Box::pin(transactions::of_promotion(&preview, asked_ms, global)).await
+        }
+        Err(_) => None,
+    };
+    let doubts = doubtful.as_ref().map(Doubtful::text).unwrap_or_default();
+    if promoted.is_err() && doubtful.is_some() {
+        output.remark(doubts.trim());
+    }
+    let term = promoted?;
     let end = |l: &LogInfo| {
         json!({
             "log": l.name, "next_offset": l.next_offset, "partial": l.partial,
@@ -79,6 +94,9 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         "incomplete_topics": topics::incomplete_document(&Incomplete::among(logs)),
         "missing_groups": missing_groups,
     });
+    if let Some(doubtful) = &doubtful {
+        document[FIELD] = json!(doubtful);
+    }
     let report = checks::before_promotion(&client, name, force, output).await;
     let mut findings = report.findings_text(output.color);
     if !findings.is_empty() {
@@ -94,11 +112,11 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     let bound = (loss > 0).then(|| format!("--max-loss ({}) was switched off.\n", time(loss)));
     output.answer(&document, || match force {
         false => format!(
-            "{findings}\nNothing was changed. If the source is lost, add --force to accept the loss.\n\
+            "{doubts}{findings}\nNothing was changed. If the source is lost, add --force to accept the loss.\n\
              If it still works, {alternatives}.\n"
         ),
         true => format!(
-            "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
+            "{doubts}\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
              The other site may accept appends until a runner reaches it. When it is back, run:\n  \
              {rejoin}\n\
              That reports lost records, logs and deletions, but not lost changes of cursors, trims \
@@ -294,14 +312,19 @@ pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Resul
         sites.profile,
         shell::operand(name)
     );
-    let answer = |loss: Option<&Loss>, rejoined: bool| {
+    let answer = |loss: Option<&Loss>, doubtful: Option<Doubtful>, rejoined: bool| {
         let dir = args.save_lost.as_deref().filter(|_| rejoined);
         let has_saved = dir.is_some()
             && loss.is_some_and(|loss| loss.logs.iter().any(|log| lost::kept(log) > 0));
         let none = Loss { sealed: true, ..Loss::default() };
         let mut document = loss_document(loss.unwrap_or(&none), dir);
         (document["name"], document["rejoined"]) = (json!(name), json!(rejoined));
-        output.answer(&document, || match loss.map(|loss| loss_text(loss, dir, elsewhere)) {
+        if let Some(doubtful) = &doubtful {
+            document[FIELD] = json!(doubtful);
+        }
+        let doubts = doubtful.map(|doubtful| doubtful.text() + "\n").unwrap_or_default();
+        let text = loss.map(|loss| loss_text(loss, dir, elsewhere) + &doubts);
+        output.answer(&document, || match text {
             None => format!("{name} has no lost records that are waiting to be saved.\n"),
             Some(text) if has_saved => text + next_step.as_str() + CHECK_FIRST,
             Some(text) if rejoined => text + next_step.as_str(),
@@ -310,19 +333,26 @@ pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Resul
     };
 
     let expected = sites.mirror.loss().await.map_err(|e| sites.failure(e))?;
+    let old_client = if is_promoted_here { &sites.other } else { &sites.mirror.here };
+    let old_source = match &expected {
+        Some(loss) => Some(Box::pin(OldSource::examine(old_client, name, loss, output)).await),
+        None => None,
+    };
+    let doubtful = async || old_source.as_ref()?.doubtful(output).await;
     let to_save: u64 = expected.iter().flat_map(|loss| &loss.logs).map(lost::kept).sum();
     let keep = match &args.save_lost {
-        _ if args.dry_run => return answer(expected.as_ref(), false),
+        _ if args.dry_run => return answer(expected.as_ref(), doubtful().await, false),
         Some(dir) => Keep::In(dir),
         None if args.discard_lost => Keep::Nothing,
         None if to_save == 0 => Keep::Undecided,
         None => {
-            answer(expected.as_ref(), false).unwrap_or_else(|failure| output.fail(&failure));
+            let printed = answer(expected.as_ref(), doubtful().await, false);
+            printed.unwrap_or_else(|failure| output.fail(&failure));
             return Err(Failure::refused(lost::UNDECIDED));
         }
     };
     let mut saver = Saver::new(keep, Progress::counting(output, "lost records"), to_save);
     let loss = sites.mirror.rejoin(&mut saver).await.map_err(|e| sites.failure(e))?;
     drop(saver);
-    answer(loss.as_ref(), true)
+    answer(loss.as_ref(), doubtful().await, true)
 }

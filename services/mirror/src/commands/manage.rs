@@ -13,10 +13,15 @@ use super::{
     time, topics,
 };
 use crate::{
-    Error, Limits,
+    Error, Limits, Transactions,
+    drain::name_ids,
     site::{Site, is_copy},
     topics::name_topics,
 };
+
+const DRAIN_ADVICE: &str = "repeat this command with a longer --timeout, or stop the transactional producers \
+    first. Transactions end only while a gateway runs, and its log says why a commit waits. --skip-checks \
+    switches anyway, and may leave them incomplete";
 
 pub async fn create(args: &CreateArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let CreateArgs { link: LinkArgs { name, from }, logs, max_loss_ms, max_age_ms } = args;
@@ -103,22 +108,17 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
         })?;
     }
     let sealing = AtomicBool::new(!is_beginning);
-    let switched = sites.mirror.switch_noting(&sealing).await.map_err(|error| match error {
+    let switched = sites.mirror.switch_noting(&sealing, *skip_checks).await;
+    let switched = switched.map_err(|error| match error {
+        Error::Transactions(_) => {
+            Failure::from(error).at("the other site is still the source").advise(DRAIN_ADVICE)
+        }
         Error::NoLink(_) | Error::Mismatch(_) | Error::State(_) => error.into(),
         _ if !sealing.load(Ordering::Relaxed) => sites
             .failure(error)
             .at("the switch has not begun, and the other site is still the source"),
         _ => sites.failure(error).at("the switch is unfinished, so there may be no writing site"),
     })?;
-    // One may have begun after the checks. The old site may be off by now, which must not fail the command.
-    if switched.paused.is_some()
-        && let Ok(Some(ids)) = checks::transactions::unfinished(&other.client).await
-    {
-        output.remark(&format!(
-            "these Kafka transactions were unfinished at the old site: {ids}. Open ones are lost, and \
-             one that was being committed may have reached only some of its partitions"
-        ));
-    }
     let moved =
         async { Site::read(&here.client, &args.name, true).await?.complete()?.list().await };
     let moved = moved.await.map_err(|error| {
@@ -132,12 +132,24 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
     let state = format!(
         "This site is the source of {name}, in term {term}. Clients that were given both sites follow automatically; point the others at this one."
     );
-    let text = match paused_ms.map(time) {
+    let caveat = switched.transactions.as_ref().and_then(transactions_text);
+    let outcome = match paused_ms.map(time) {
         _ if !incomplete.is_empty() => format!("{state}\n{}", topics::incomplete_text(&incomplete)),
-        None if switched.resumed => format!("{state}\nThe interrupted switch lost nothing.\n"),
-        None => format!("This site is already the source of {name}, in term {term}.\n"),
+        None if !switched.resumed => {
+            format!("This site is already the source of {name}, in term {term}.\n")
+        }
+        None if caveat.is_some() => {
+            format!("{state}\nAll records of the link's logs were copied.\n")
+        }
+        None => format!("{state}\nThe interrupted switch lost nothing.\n"),
+        Some(paused) if caveat.is_some() => {
+            format!(
+                "{state}\nAll records of the link's logs were copied, and writes paused for {paused}.\n"
+            )
+        }
         Some(paused) => format!("{state}\nNothing was lost, and writes paused for {paused}.\n"),
     };
+    let text = outcome + &caveat.unwrap_or_default();
     let mut document = json!({
         "name": name, "term": term, "paused_ms": paused_ms,
         "incomplete_topics": topics::incomplete_document(&incomplete),
@@ -145,5 +157,26 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
     if !findings.is_empty() {
         document["findings"] = json!(findings);
     }
+    match &switched.transactions {
+        Some(Transactions::Unfinished(ids)) => document["unfinished_transactions"] = json!(ids),
+        Some(Transactions::Unchecked(why)) => document["transactions_unchecked"] = json!(why),
+        Some(Transactions::Ended) | None => {}
+    }
     output.answer(&document, || text)
+}
+
+/// Why a switch can't claim that nothing was lost.
+fn transactions_text(transactions: &Transactions) -> Option<String> {
+    match transactions {
+        Transactions::Ended => None,
+        Transactions::Unfinished(ids) => Some(format!(
+            "These Kafka transactions were unfinished at the old site: {}. Open ones are lost, and one that \
+             was being committed may have reached only some of its partitions.\n",
+            name_ids(ids)
+        )),
+        Transactions::Unchecked(why) => Some(format!(
+            "Kafka's transactions at the old site were not checked: {why}. If applications use them, one may \
+             be incomplete.\n"
+        )),
+    }
 }

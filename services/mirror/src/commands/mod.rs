@@ -15,6 +15,7 @@ mod serve;
 mod sites;
 mod status;
 mod topics;
+mod transactions;
 mod verify;
 
 use futures::future::LocalBoxFuture;

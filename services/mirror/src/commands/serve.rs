@@ -102,6 +102,7 @@ fn log(event: &Event, output: Output) {
         Event::Behind { records } => ("behind", json!({ "records": records })),
         Event::CaughtUp => ("caught_up", json!({})),
         Event::Problem(_) => ("problem", json!({})),
+        Event::Draining(_) => ("draining", json!({})),
         Event::Sealed { term } => ("sealed", json!({ "term": term })),
         Event::Extended { topics } => ("extended", json!({ "topics": topics })),
         Event::Partial { topics, .. } => ("partial", json!({ "topics": topics })),

@@ -143,16 +143,16 @@ impl Lane<'_> {
         let refusal = match source.list_group(self.group, &self.run.patterns).await {
             // Only a new run sends the cursors that were left out, and clears the marks.
             Ok(_) if self.restriction.is_some() => return Err(Error::PermissionChanged),
-            Ok((logs, _)) => return Ok(logs),
+            Ok(listing) => return Ok(listing.logs.into_values().collect()),
             Err(Error::Client(error)) if error.kind() == ErrorKind::NotAllowed => error,
             Err(error) => return Err(error),
         };
         let restriction =
             Restriction::find(source, self.group, &self.run.patterns, refusal).await?;
-        let (logs, _) = source.list_group(self.group, &restriction.patterns).await?;
+        let listing = source.list_group(self.group, &restriction.patterns).await?;
         self.omitted = Omissions::of_unfinished_cuts();
         self.restriction = Some(restriction);
-        Ok(logs)
+        Ok(listing.logs.into_values().collect())
     }
 
     async fn open(&mut self) -> Result<Export> {

@@ -22,6 +22,8 @@ use super::{
 #[derive(Default)]
 pub(super) struct Survivors {
     pub groups: Vec<Group>,
+    /// Some logs of a group have no source.
+    pub lacks_groups: bool,
 }
 
 /// Where a group of the lost cluster is taken from.
@@ -137,7 +139,7 @@ impl Survivors {
         let replaced: Vec<u32> = replaced.map(|group| group.number).collect();
         logs.retain(|name, _| replaced.binary_search(&layout.group_of(name)).is_err());
         logs.extend(salvaged);
-        Ok(Self { groups })
+        Ok(Self { groups, lacks_groups: !lost.is_empty() })
     }
 
     /// A hash of what the survivors supply. Nodes at the same position have the same logs.

@@ -56,7 +56,7 @@ fn next_to(neighbour: &str, name: &str) -> String {
     format!("{}{{{tag}}}", name.replace(['{', '}'], ""))
 }
 
-pub(super) fn groups_of(log: &Log) -> impl Iterator<Item = &str> {
+fn groups_of(log: &Log) -> impl Iterator<Item = &str> {
     log.cursors.keys().filter_map(|name| name.strip_prefix(KAFKA_CURSOR_PREFIX))
 }
 

@@ -8,14 +8,12 @@
 //! | `principals` | whether the applications may work at the mirror |
 //! | `runners` | before `mirror extend`: whether the runners may copy the added logs |
 //! | `time` | both sites' clocks, and what would expire at once |
-//! | `transactions` | Kafka's unfinished transactions |
 
 mod logs;
 mod nodes;
 mod principals;
 pub mod runners;
 pub mod time;
-pub mod transactions;
 
 use std::{fmt::Display, time::Duration};
 
@@ -146,7 +144,6 @@ impl Checks<'_> {
         self.dead_letters(&mut report);
         self.atomic_appends(&mut report);
         self.groups(&mut report).await?;
-        self.transactions(&mut report).await?;
         self.cursors(&mut report);
         self.principals(&mut report).await;
         self.format_level(&mut report);
