@@ -85,11 +85,16 @@ impl Admin {
         let group = self.group(request.group)?;
         let view = group.view()?;
         let incarnation = Incarnation(request.incarnation);
+        let name = view.name_of(incarnation)?;
         // Otherwise the log would look empty, and the same on all replicas.
-        if view.name_of(incarnation)?.is_some_and(|name| !view.owns(&name)) {
+        if name.as_ref().is_some_and(|name| !view.owns(name)) {
             return Err(ApiError::was_split(group.id));
         }
-        let (mut next, end) = (Offset(request.from_offset), Offset(request.to_offset));
+        let log = name.map(|name| view.log(&name)).transpose()?.flatten();
+        // The log may have been trimmed since the caller has learned its range.
+        let mut next =
+            Offset(request.from_offset).max(log.map_or(Offset(0), |log| log.start_offset));
+        let end = Offset(request.to_offset);
         let (sender, receiver) = mpsc::channel(2);
         let stop = self.context.stop.clone();
         let state = std::sync::Arc::downgrade(group.state());

@@ -179,6 +179,23 @@ async fn rows_outlive_their_records_and_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_that_were_trimmed_since_a_verification_began_are_not_damage() {
+    let (cluster, mut logs) = table(1, "").await;
+    for key in ["a", "b", "c"] {
+        logs.append(put([(key.to_owned(), vec![1])], Vec::new())).await.expect("an append");
+    }
+    let trim = TrimLogRequest { name: LOG.into(), before_offset: 2, incarnation: None };
+    logs.trim_log(trim).await.expect("a trim");
+    let found = logs.get_keys(get(["a".to_owned()])).await.expect("a row").into_inner();
+    let incarnation = found.header.expect("a header").incarnation;
+    let request =
+        BatchDigestsRequest { log: LOG.into(), incarnation, to_offset: 3, ..Default::default() };
+    let mut digests = cluster.admin(0).batch_digests(request).await.expect("a stream").into_inner();
+    let batches = digests.message().await.expect("no damage").expect("batches").batches;
+    assert!(batches.iter().map(|batch| batch.first_offset).eq([2]), "{batches:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deadlines_move_with_a_split_and_metrics_count_the_rows() {
     let cluster = Cluster::start(3, "").await;
     let client = splits::sdk(&cluster);

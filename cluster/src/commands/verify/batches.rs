@@ -53,7 +53,7 @@ pub async fn scan(
     let mut replicas = Vec::new();
     for (id, opened) in join_all(opened).await {
         match opened {
-            Ok(stream) => replicas.push(Replica { id, stream, waiting: VecDeque::new() }),
+            Ok(stream) => replicas.push(Replica { id, stream, from: 0, waiting: VecDeque::new() }),
             Err(error) => scan.failed(log, id, &error),
         }
     }
@@ -78,24 +78,27 @@ pub async fn scan(
                     replica.waiting.pop_front();
                 }
             }
-            Verdict::Finding { offset, what } => {
-                if !is_gone(client, group, log, offset).await? {
-                    scan.findings.push(format!("log {}, offset {offset}: {what}", log.name));
+            Verdict::Finding { offset, what } => match current_start(client, group, log).await? {
+                // Replicas delete and trim at different times, and that is no difference.
+                None => return Ok(scan),
+                Some(start) if start > offset => {
+                    replicas.iter_mut().for_each(|replica| replica.from = start);
                 }
-                return Ok(scan);
-            }
+                Some(_) => {
+                    scan.findings.push(format!("log {}, offset {offset}: {what}", log.name));
+                    return Ok(scan);
+                }
+            },
         }
     }
 }
 
-/// Whether the batch at `offset` was trimmed, or its log deleted, in the meantime. Replicas do that at
-/// different times, and that is no difference.
-async fn is_gone(
+/// The log's first offset by now; `None` if it was deleted in the meantime.
+async fn current_start(
     client: &Client,
     group: u32,
     log: &LogRange,
-    offset: u64,
-) -> Result<bool, Failure> {
+) -> Result<Option<u64>, Failure> {
     // A linearizable description of a mirror's copy would need its source. A list refers to this cluster.
     let list = client.list_available_logs(&log.name, 1, None, &Consistency::linearizable()).await?;
     if list.missing_groups.contains(&group) {
@@ -106,9 +109,9 @@ async fn is_gone(
     let newest = positions.fold(Consistency::eventual(), Consistency::at_least);
     match client.describe_log(&log.name, &newest).await {
         Ok((now, _)) => {
-            Ok(super::rest::stored_as(&now) != log.incarnation || now.start_offset > offset)
+            Ok((super::rest::stored_as(&now) == log.incarnation).then_some(now.start_offset))
         }
-        Err(error) if error.kind() == ErrorKind::LogNotFound => Ok(true),
+        Err(error) if error.kind() == ErrorKind::LogNotFound => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
@@ -116,13 +119,20 @@ async fn is_gone(
 struct Replica {
     id: u64,
     stream: quorate_client::Answers<BatchDigestsResponse>,
+    /// Batches that begin before this offset are skipped.
+    from: u64,
     waiting: VecDeque<BatchDigest>,
 }
 
 impl Replica {
     /// The next batch; `None` at the end.
     async fn head(&mut self) -> (u64, Result<Option<BatchDigest>, Error>) {
-        while self.waiting.is_empty() {
+        loop {
+            let skipped = self.waiting.partition_point(|batch| batch.first_offset < self.from);
+            self.waiting.drain(..skipped);
+            if !self.waiting.is_empty() {
+                break;
+            }
             match self.stream.next().await {
                 Some(Ok(answer)) => self.waiting.extend(answer.batches),
                 Some(Err(error)) => return (self.id, Err(error)),
