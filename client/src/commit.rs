@@ -40,12 +40,39 @@ impl Client {
         cursor: &str,
         commit: &Commit,
     ) -> Result<Position> {
+        self.commit_as(log, cursor, commit, None).await
+    }
+
+    /// For a Kafka gateway: like [`Self::commit_cursor`], for an offset of a transaction whose commit is decided. With
+    /// the permission `delegate`, only a higher epoch than the commit's refuses it, unless that is `replaces_epoch`.
+    ///
+    /// # Errors
+    /// Those of [`Self::commit_cursor`].
+    #[doc(hidden)]
+    pub async fn commit_decided(
+        &self,
+        log: &str,
+        cursor: &str,
+        commit: &Commit,
+        replaces_epoch: Option<u64>,
+    ) -> Result<Position> {
+        self.commit_as(log, cursor, commit, Some(wire::DecidedCommit { replaces_epoch })).await
+    }
+
+    async fn commit_as(
+        &self,
+        log: &str,
+        cursor: &str,
+        commit: &Commit,
+        decided: Option<wire::DecidedCommit>,
+    ) -> Result<Position> {
         let request = wire::CommitCursorRequest {
             log: log.to_owned(),
             cursor: cursor.to_owned(),
             incarnation: commit.incarnation,
             commit: Some(wire::CursorCommit { offset: commit.offset, epoch: commit.epoch }),
             state: commit.state.clone(),
+            decided,
         };
         let call = Call::write("CommitCursor", log, Safety::Repeatable);
         let (answer, endpoint) = self.send_commit(call, request).await?;

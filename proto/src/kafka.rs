@@ -33,6 +33,12 @@ pub const TRANSACTION_RULE_PREFIX: &str = "kafka-txn:";
 /// If a principal with `delegate` creates a log with this attribute, the principal that it names owns the log.
 pub const OWNER_ATTRIBUTE: &str = "quorate.owner";
 
+/// A gateway admits no transaction's offset that needs a new cursor in a log with this many.
+pub const MAX_CURSORS_PER_LOG: u64 = 10_000;
+
+/// A gateway admits no transaction to a compacted topic's partition with more keys.
+pub const MAX_TABLE_KEYS: u64 = 10_000_000;
+
 /// Messages and cursors have this much of a transactional id.
 pub const SHOWN_ID_CHARACTERS: usize = 200;
 

@@ -5,6 +5,9 @@ use crate::copy::v1::Opened;
 /// The log that records changes of principals.
 pub const AUDIT_LOG: &str = "_quorate/audit";
 
+/// Begins the name of a lock's log. The cluster deletes such a log when it is idle.
+pub const LOCK_PREFIX: &str = "_locks/";
+
 /// The part of a name that selects the group: the text between the first `{` and the next `}`
 /// unless it is empty, else the whole name. Logs with the same `{tag}` share a group, so one atomic
 /// append can write to all of them.

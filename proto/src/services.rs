@@ -1,8 +1,11 @@
 //! The services that run, from what they have reported to the nodes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use crate::admin::v1::{ServiceKind, ServiceReport, StatusResponse};
+
+/// How long a service that has fallen silent stays listed, and a Kafka gateway keeps its id.
+pub const KEPT_FOR: Duration = Duration::from_secs(3600);
 
 /// The longest name or host in a report.
 pub const MAX_NAME_BYTES: usize = 255;

@@ -24,7 +24,10 @@ pub use crate::{
     archive::{commands::*, standing::HoldNewLogs},
     attributes::commands::*,
     copy::commands::*,
-    cursor::{commands::*, commit::CommitCursor},
+    cursor::{
+        commands::*,
+        commit::{CommitCursor, Decided},
+    },
     group::{commands::*, fork::ForkGroup},
     logs::commands::*,
     lost::commands::GiveUpRecords,

@@ -110,6 +110,9 @@ limits! {
     /// Most revoked certificates of one principal. Each is forgotten a week after it has expired.
     Replicated MAX_REVOKED_CERTIFICATES as "revoked_certificates": usize = 64;
 
+    /// Most sponsors of one principal: its own, that one's, and so on. Each append is charged to all of them.
+    Replicated MAX_SPONSORS as "sponsors": usize = 8;
+
     /// Most principals. Every group and every node keeps the whole table.
     Replicated MAX_PRINCIPALS as "principals": usize = 10_000;
 

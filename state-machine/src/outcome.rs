@@ -323,6 +323,12 @@ pub enum Refused {
         /// On which log; `None` for what concerns the cluster.
         log: Option<String>,
     },
+    /// Only a rule about a topic would allow it, and the log is merely named like a partition.
+    #[error(
+        "no rule allows {principal:?} to {action} on log {log:?}, which is named like a partition \
+         but is not one, so the rule about the topic leaves it out; the rule for it is {action}:{log}"
+    )]
+    NoPartition { principal: String, action: Action, log: String },
     /// The table of principals was changed concurrently.
     #[error(
         "the table of principals has revision {actual}, not {expected}: it was changed meanwhile"
@@ -373,11 +379,11 @@ pub enum Refused {
     },
     /// The log's owner has reached its storage quota.
     #[error(
-        "{owner:?} stores {stored_bytes} bytes in the logs that it created, and may store {limit}: trim \
-         or delete some, or have its limit raised"
+        "{owner:?} stores {stored_bytes} bytes in the logs that it is charged for, and may store \
+         {limit}: trim or delete some, or have its limit raised"
     )]
     NoRoom {
-        /// The principal that created the log.
+        /// The principal that created the log, or one of its sponsors.
         owner: String,
         /// Bytes of the batches in all its logs.
         stored_bytes: u64,
@@ -577,7 +583,7 @@ impl Refused {
             Self::DuplicateLog(_) => 14,
             Self::Overflow { .. } => 15,
             Self::Undecodable(_) => 16,
-            Self::NotAllowed { .. } => 17,
+            Self::NotAllowed { .. } | Self::NoPartition { .. } => 17,
             Self::AccessChanged { .. } => 18,
             Self::LastAdministrator => 19,
             Self::TooManyPrincipals { .. } => 20,

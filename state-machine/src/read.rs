@@ -1,6 +1,7 @@
 //! Reads of the state. Everything that comes from the disk is checked: damaged or missing data is
 //! an error, never a wrong or a shorter answer.
 
+mod access;
 mod batches;
 mod check;
 mod compaction;

@@ -23,7 +23,7 @@ const CURSOR: &str = "kafka:g";
 
 fn commit(offset: u64, epoch: u64) -> CommitCursor {
     let state = Bytes::from(format!("at {offset}"));
-    CommitCursor { id: id(CURSOR), offset: Offset(offset), epoch, state }
+    CommitCursor { id: id(CURSOR), offset: Offset(offset), epoch, state, decided: None }
 }
 
 /// With a log of four records.

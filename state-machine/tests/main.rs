@@ -7,6 +7,7 @@ mod commits;
 mod compaction;
 mod copies;
 mod counting;
+mod decided;
 mod entry;
 mod golden;
 mod handover;
@@ -28,7 +29,9 @@ mod script;
 mod size_limits;
 mod skips;
 mod splits;
+mod sponsors;
 #[cfg(feature = "rocksdb")]
 mod stream;
 mod tables;
 mod ties;
+mod topic_rules;

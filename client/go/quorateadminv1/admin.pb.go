@@ -429,18 +429,21 @@ func (x MemberGoal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberGoal_Kind.Descriptor instead.
 func (MemberGoal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60, 0}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62, 0}
 }
 
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// view, read, append, fence, trim, create, delete, configure, replicate, observe, operate, access, delegate, admin.
+	// view, read, append, fence, trim, create, delete, configure, replicate, own, observe, operate, access, delegate, admin.
+	// `own` requires format level 15. It makes Kafka's groups ("kafka:GROUP") or transactional ids ("kafka-txn:ID")
+	// exclusive to the principals that have it for them. With "*" it covers all of them, and makes none exclusive.
 	// `view` requires format level 14. It shows records and cursors, and changes nothing; `read` includes it.
 	Actions []string `protobuf:"bytes,1,rep,name=actions,proto3" json:"actions,omitempty"`
 	// An exact name, a prefix that ends with '/', ':' or '.' and a '*' ("orders/*"), or "*". The actions
 	// observe, operate, access, delegate and admin concern the cluster and need "*".
-	// From format level 14 on, "orders/#" names a topic: the logs "orders" and "orders/1" to "orders/9999".
+	// From format level 14 on, "orders/#" names a topic: the logs "orders" and "orders/1" to "orders/9999". From
+	// level 15 on, it leaves out an existing log that is not a partition, unless the principal has created that log.
 	Logs          string `protobuf:"bytes,2,opt,name=logs,proto3" json:"logs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -556,17 +559,21 @@ type Principal struct {
 	// Rate limits, per second and per node. Absent: unlimited.
 	AppendsPerS *uint64 `protobuf:"varint,4,opt,name=appends_per_s,json=appendsPerS,proto3,oneof" json:"appends_per_s,omitempty"`
 	BytesPerS   *uint64 `protobuf:"varint,5,opt,name=bytes_per_s,json=bytesPerS,proto3,oneof" json:"bytes_per_s,omitempty"`
-	// Storage quota: maximum bytes in the logs that it created, in all groups. Appends beyond the quota are refused with
-	// QUOTA_EXCEEDED, whoever sends them. In a change, absent leaves the limit as it is, and 0 removes it. Requires
-	// format level 5.
+	// Storage quota: maximum bytes in the logs that it and its dependants created, in all groups. Appends beyond the quota
+	// are refused with QUOTA_EXCEEDED, whoever sends them. In a change, absent leaves the limit as it is, and 0 removes it.
+	// Requires format level 5.
 	StoredBytes *uint64 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`
 	// Current usage of the quota. Only in answers.
 	StoredBytesNow uint64 `protobuf:"varint,7,opt,name=stored_bytes_now,json=storedBytesNow,proto3" json:"stored_bytes_now,omitempty"`
 	// The ids of its revoked certificates. Only in answers: a change keeps them until a week after they have expired. A
 	// removed principal that has any stays listed, without rules, tokens or limits.
 	RevokedCertificates []string `protobuf:"bytes,8,rep,name=revoked_certificates,json=revokedCertificates,proto3" json:"revoked_certificates,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Its appends and logs also count in the quotas of this principal, and of that one's sponsors. It is a dependant of
+	// them all. A principal with limits becomes the sponsor of those that it creates. In a change, absent leaves the
+	// sponsor as it is, and "" removes it. Only an administrator can change it. Requires format level 15.
+	Sponsor       *string `protobuf:"bytes,9,opt,name=sponsor,proto3,oneof" json:"sponsor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Principal) Reset() {
@@ -653,6 +660,13 @@ func (x *Principal) GetRevokedCertificates() []string {
 		return x.RevokedCertificates
 	}
 	return nil
+}
+
+func (x *Principal) GetSponsor() string {
+	if x != nil && x.Sponsor != nil {
+		return *x.Sponsor
+	}
+	return ""
 }
 
 // A client certificate that is refused from then on.
@@ -768,6 +782,8 @@ type GetAccessResponse struct {
 	// The setting auth.administrators of the node that answers. If it has any and `enforced` is false, that node serves
 	// only these.
 	Administrators []string `protobuf:"bytes,5,rep,name=administrators,proto3" json:"administrators,omitempty"`
+	// Whether the cluster's format level allows principals to have a sponsor.
+	AllowsSponsors bool `protobuf:"varint,6,opt,name=allows_sponsors,json=allowsSponsors,proto3" json:"allows_sponsors,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -835,6 +851,13 @@ func (x *GetAccessResponse) GetAdministrators() []string {
 		return x.Administrators
 	}
 	return nil
+}
+
+func (x *GetAccessResponse) GetAllowsSponsors() bool {
+	if x != nil {
+		return x.AllowsSponsors
+	}
+	return false
 }
 
 type ChangeAccessRequest struct {
@@ -1237,7 +1260,10 @@ type WhoAmIResponse struct {
 	// overlap the caller's rules. Releases before 0.9.0 send none.
 	Links []*LinkStatus `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`
 	// The caller's rules, as this node has them. Empty if permissions are not enforced. Releases before 0.9.0 don't set it.
-	Rules         *CallerRules `protobuf:"bytes,5,opt,name=rules,proto3" json:"rules,omitempty"`
+	Rules *CallerRules `protobuf:"bytes,5,opt,name=rules,proto3" json:"rules,omitempty"`
+	// Releases before 0.10.0 set neither of these.
+	Quotas        *CallerQuotas   `protobuf:"bytes,6,opt,name=quotas,proto3" json:"quotas,omitempty"`
+	Exclusive     *ExclusiveNames `protobuf:"bytes,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1307,6 +1333,136 @@ func (x *WhoAmIResponse) GetRules() *CallerRules {
 	return nil
 }
 
+func (x *WhoAmIResponse) GetQuotas() *CallerQuotas {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
+func (x *WhoAmIResponse) GetExclusive() *ExclusiveNames {
+	if x != nil {
+		return x.Exclusive
+	}
+	return nil
+}
+
+// The limits that apply to a caller: the lowest of its own, and of the principals that are charged for it.
+type CallerQuotas struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	AppendsPerS *uint64                `protobuf:"varint,1,opt,name=appends_per_s,json=appendsPerS,proto3,oneof" json:"appends_per_s,omitempty"`
+	BytesPerS   *uint64                `protobuf:"varint,2,opt,name=bytes_per_s,json=bytesPerS,proto3,oneof" json:"bytes_per_s,omitempty"`
+	StoredBytes *uint64                `protobuf:"varint,3,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`
+	// The last of the principals that are charged for it. Empty: there is none.
+	ChargedTo     string `protobuf:"bytes,4,opt,name=charged_to,json=chargedTo,proto3" json:"charged_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerQuotas) Reset() {
+	*x = CallerQuotas{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerQuotas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerQuotas) ProtoMessage() {}
+
+func (x *CallerQuotas) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerQuotas.ProtoReflect.Descriptor instead.
+func (*CallerQuotas) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *CallerQuotas) GetAppendsPerS() uint64 {
+	if x != nil && x.AppendsPerS != nil {
+		return *x.AppendsPerS
+	}
+	return 0
+}
+
+func (x *CallerQuotas) GetBytesPerS() uint64 {
+	if x != nil && x.BytesPerS != nil {
+		return *x.BytesPerS
+	}
+	return 0
+}
+
+func (x *CallerQuotas) GetStoredBytes() uint64 {
+	if x != nil && x.StoredBytes != nil {
+		return *x.StoredBytes
+	}
+	return 0
+}
+
+func (x *CallerQuotas) GetChargedTo() string {
+	if x != nil {
+		return x.ChargedTo
+	}
+	return ""
+}
+
+// What the rules of all principals with the action `own` name, without "*". Empty unless the caller has `observe` or
+// `delegate`.
+type ExclusiveNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Patterns      []string               `protobuf:"bytes,1,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExclusiveNames) Reset() {
+	*x = ExclusiveNames{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExclusiveNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExclusiveNames) ProtoMessage() {}
+
+func (x *ExclusiveNames) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExclusiveNames.ProtoReflect.Descriptor instead.
+func (*ExclusiveNames) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ExclusiveNames) GetPatterns() []string {
+	if x != nil {
+		return x.Patterns
+	}
+	return nil
+}
+
 // A message of its own, so that a principal without rules differs from a node that reports none.
 type CallerRules struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1317,7 +1473,7 @@ type CallerRules struct {
 
 func (x *CallerRules) Reset() {
 	*x = CallerRules{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1485,7 @@ func (x *CallerRules) String() string {
 func (*CallerRules) ProtoMessage() {}
 
 func (x *CallerRules) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1498,7 @@ func (x *CallerRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRules.ProtoReflect.Descriptor instead.
 func (*CallerRules) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CallerRules) GetRules() []*Rule {
@@ -1360,7 +1516,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1528,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1541,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 type StatusResponse struct {
@@ -1435,7 +1591,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1603,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1616,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatusResponse) GetClusterId() []byte {
@@ -1654,7 +1810,7 @@ type ServiceReport struct {
 
 func (x *ServiceReport) Reset() {
 	*x = ServiceReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1822,7 @@ func (x *ServiceReport) String() string {
 func (*ServiceReport) ProtoMessage() {}
 
 func (x *ServiceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1835,7 @@ func (x *ServiceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceReport.ProtoReflect.Descriptor instead.
 func (*ServiceReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ServiceReport) GetInstance() uint64 {
@@ -1747,7 +1903,7 @@ type ReportServiceRequest struct {
 
 func (x *ReportServiceRequest) Reset() {
 	*x = ReportServiceRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1915,7 @@ func (x *ReportServiceRequest) String() string {
 func (*ReportServiceRequest) ProtoMessage() {}
 
 func (x *ReportServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1928,7 @@ func (x *ReportServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServiceRequest.ProtoReflect.Descriptor instead.
 func (*ReportServiceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReportServiceRequest) GetReport() *ServiceReport {
@@ -1793,7 +1949,7 @@ type ReportServiceResponse struct {
 
 func (x *ReportServiceResponse) Reset() {
 	*x = ReportServiceResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1961,7 @@ func (x *ReportServiceResponse) String() string {
 func (*ReportServiceResponse) ProtoMessage() {}
 
 func (x *ReportServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1974,7 @@ func (x *ReportServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServiceResponse.ProtoReflect.Descriptor instead.
 func (*ReportServiceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReportServiceResponse) GetOtherNodes() []string {
@@ -1842,7 +1998,7 @@ type ServiceStatus struct {
 
 func (x *ServiceStatus) Reset() {
 	*x = ServiceStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1854,7 +2010,7 @@ func (x *ServiceStatus) String() string {
 func (*ServiceStatus) ProtoMessage() {}
 
 func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1867,7 +2023,7 @@ func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceStatus.ProtoReflect.Descriptor instead.
 func (*ServiceStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ServiceStatus) GetReport() *ServiceReport {
@@ -1941,7 +2097,7 @@ type LinkStatus struct {
 
 func (x *LinkStatus) Reset() {
 	*x = LinkStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2109,7 @@ func (x *LinkStatus) String() string {
 func (*LinkStatus) ProtoMessage() {}
 
 func (x *LinkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2122,7 @@ func (x *LinkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkStatus.ProtoReflect.Descriptor instead.
 func (*LinkStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LinkStatus) GetName() string {
@@ -2147,7 +2303,7 @@ type LinkContact struct {
 
 func (x *LinkContact) Reset() {
 	*x = LinkContact{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2315,7 @@ func (x *LinkContact) String() string {
 func (*LinkContact) ProtoMessage() {}
 
 func (x *LinkContact) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2328,7 @@ func (x *LinkContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkContact.ProtoReflect.Descriptor instead.
 func (*LinkContact) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LinkContact) GetSilentMs() uint64 {
@@ -2227,7 +2383,7 @@ type RunnerStatus struct {
 
 func (x *RunnerStatus) Reset() {
 	*x = RunnerStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2395,7 @@ func (x *RunnerStatus) String() string {
 func (*RunnerStatus) ProtoMessage() {}
 
 func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2408,7 @@ func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerStatus.ProtoReflect.Descriptor instead.
 func (*RunnerStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RunnerStatus) GetName() string {
@@ -2333,7 +2489,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2501,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2514,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Alarm) GetName() string {
@@ -2418,7 +2574,7 @@ type RecentRequest struct {
 
 func (x *RecentRequest) Reset() {
 	*x = RecentRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2586,7 @@ func (x *RecentRequest) String() string {
 func (*RecentRequest) ProtoMessage() {}
 
 func (x *RecentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2599,7 @@ func (x *RecentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentRequest.ProtoReflect.Descriptor instead.
 func (*RecentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 type RecentResponse struct {
@@ -2467,7 +2623,7 @@ type RecentResponse struct {
 
 func (x *RecentResponse) Reset() {
 	*x = RecentResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2635,7 @@ func (x *RecentResponse) String() string {
 func (*RecentResponse) ProtoMessage() {}
 
 func (x *RecentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2648,7 @@ func (x *RecentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentResponse.ProtoReflect.Descriptor instead.
 func (*RecentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecentResponse) GetUntilMs() uint64 {
@@ -2568,7 +2724,7 @@ type TopicShare struct {
 
 func (x *TopicShare) Reset() {
 	*x = TopicShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2580,7 +2736,7 @@ func (x *TopicShare) String() string {
 func (*TopicShare) ProtoMessage() {}
 
 func (x *TopicShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2593,7 +2749,7 @@ func (x *TopicShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicShare.ProtoReflect.Descriptor instead.
 func (*TopicShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TopicShare) GetName() string {
@@ -2670,7 +2826,7 @@ type ConsumerShare struct {
 
 func (x *ConsumerShare) Reset() {
 	*x = ConsumerShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2682,7 +2838,7 @@ func (x *ConsumerShare) String() string {
 func (*ConsumerShare) ProtoMessage() {}
 
 func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2695,7 +2851,7 @@ func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerShare.ProtoReflect.Descriptor instead.
 func (*ConsumerShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ConsumerShare) GetCursor() string {
@@ -2726,7 +2882,7 @@ type KafkaGateway struct {
 
 func (x *KafkaGateway) Reset() {
 	*x = KafkaGateway{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2894,7 @@ func (x *KafkaGateway) String() string {
 func (*KafkaGateway) ProtoMessage() {}
 
 func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2907,7 @@ func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGateway.ProtoReflect.Descriptor instead.
 func (*KafkaGateway) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *KafkaGateway) GetId() int32 {
@@ -2790,7 +2946,7 @@ type GroupCursors struct {
 
 func (x *GroupCursors) Reset() {
 	*x = GroupCursors{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2958,7 @@ func (x *GroupCursors) String() string {
 func (*GroupCursors) ProtoMessage() {}
 
 func (x *GroupCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2971,7 @@ func (x *GroupCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCursors.ProtoReflect.Descriptor instead.
 func (*GroupCursors) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GroupCursors) GetGroup() uint32 {
@@ -2862,7 +3018,7 @@ type LaggingCursor struct {
 
 func (x *LaggingCursor) Reset() {
 	*x = LaggingCursor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2874,7 +3030,7 @@ func (x *LaggingCursor) String() string {
 func (*LaggingCursor) ProtoMessage() {}
 
 func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2887,7 +3043,7 @@ func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingCursor.ProtoReflect.Descriptor instead.
 func (*LaggingCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LaggingCursor) GetLog() string {
@@ -2945,7 +3101,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2957,7 +3113,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2970,7 +3126,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Series) GetName() string {
@@ -3007,7 +3163,7 @@ type LeaderChange struct {
 
 func (x *LeaderChange) Reset() {
 	*x = LeaderChange{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3175,7 @@ func (x *LeaderChange) String() string {
 func (*LeaderChange) ProtoMessage() {}
 
 func (x *LeaderChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3188,7 @@ func (x *LeaderChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderChange.ProtoReflect.Descriptor instead.
 func (*LeaderChange) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LeaderChange) GetAtMs() uint64 {
@@ -3096,7 +3252,7 @@ type LogActivity struct {
 
 func (x *LogActivity) Reset() {
 	*x = LogActivity{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3108,7 +3264,7 @@ func (x *LogActivity) String() string {
 func (*LogActivity) ProtoMessage() {}
 
 func (x *LogActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3121,7 +3277,7 @@ func (x *LogActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogActivity.ProtoReflect.Descriptor instead.
 func (*LogActivity) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LogActivity) GetLog() *quoratev1.LogInfo {
@@ -3152,7 +3308,7 @@ type OpenPort struct {
 
 func (x *OpenPort) Reset() {
 	*x = OpenPort{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3164,7 +3320,7 @@ func (x *OpenPort) String() string {
 func (*OpenPort) ProtoMessage() {}
 
 func (x *OpenPort) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3177,7 +3333,7 @@ func (x *OpenPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
 func (*OpenPort) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OpenPort) GetPort() string {
@@ -3216,7 +3372,7 @@ type ForwardStatus struct {
 
 func (x *ForwardStatus) Reset() {
 	*x = ForwardStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +3384,7 @@ func (x *ForwardStatus) String() string {
 func (*ForwardStatus) ProtoMessage() {}
 
 func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +3397,7 @@ func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardStatus.ProtoReflect.Descriptor instead.
 func (*ForwardStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ForwardStatus) GetInFlight() uint64 {
@@ -3278,7 +3434,7 @@ type ReadCount struct {
 
 func (x *ReadCount) Reset() {
 	*x = ReadCount{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3446,7 @@ func (x *ReadCount) String() string {
 func (*ReadCount) ProtoMessage() {}
 
 func (x *ReadCount) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3459,7 @@ func (x *ReadCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCount.ProtoReflect.Descriptor instead.
 func (*ReadCount) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReadCount) GetLevel() string {
@@ -3376,7 +3532,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3388,7 +3544,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3401,7 +3557,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GroupStatus) GetGroup() uint32 {
@@ -3573,7 +3729,7 @@ type HeldBackBy struct {
 
 func (x *HeldBackBy) Reset() {
 	*x = HeldBackBy{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3585,7 +3741,7 @@ func (x *HeldBackBy) String() string {
 func (*HeldBackBy) ProtoMessage() {}
 
 func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3598,7 +3754,7 @@ func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBackBy.ProtoReflect.Descriptor instead.
 func (*HeldBackBy) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HeldBackBy) GetNodeId() uint64 {
@@ -3646,7 +3802,7 @@ type Members struct {
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3658,7 +3814,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3671,7 +3827,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Members) GetLogIndex() uint64 {
@@ -3720,7 +3876,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3732,7 +3888,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3745,7 +3901,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -3805,7 +3961,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +3973,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +3986,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JoinRequest) GetSecret() []byte {
@@ -3883,7 +4039,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +4051,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +4064,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -3997,7 +4153,7 @@ type JoinByNameRequest struct {
 
 func (x *JoinByNameRequest) Reset() {
 	*x = JoinByNameRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4165,7 @@ func (x *JoinByNameRequest) String() string {
 func (*JoinByNameRequest) ProtoMessage() {}
 
 func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4178,7 @@ func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameRequest.ProtoReflect.Descriptor instead.
 func (*JoinByNameRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinByNameRequest) GetName() string {
@@ -4101,7 +4257,7 @@ type JoinByNameResponse struct {
 
 func (x *JoinByNameResponse) Reset() {
 	*x = JoinByNameResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4113,7 +4269,7 @@ func (x *JoinByNameResponse) String() string {
 func (*JoinByNameResponse) ProtoMessage() {}
 
 func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4126,7 +4282,7 @@ func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameResponse.ProtoReflect.Descriptor instead.
 func (*JoinByNameResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JoinByNameResponse) GetAnswer() isJoinByNameResponse_Answer {
@@ -4184,7 +4340,7 @@ type WaitingNode struct {
 
 func (x *WaitingNode) Reset() {
 	*x = WaitingNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4196,7 +4352,7 @@ func (x *WaitingNode) String() string {
 func (*WaitingNode) ProtoMessage() {}
 
 func (x *WaitingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4209,7 +4365,7 @@ func (x *WaitingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingNode.ProtoReflect.Descriptor instead.
 func (*WaitingNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *WaitingNode) GetName() string {
@@ -4259,7 +4415,7 @@ type NodePlace struct {
 
 func (x *NodePlace) Reset() {
 	*x = NodePlace{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4271,7 +4427,7 @@ func (x *NodePlace) String() string {
 func (*NodePlace) ProtoMessage() {}
 
 func (x *NodePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4284,7 +4440,7 @@ func (x *NodePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodePlace.ProtoReflect.Descriptor instead.
 func (*NodePlace) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NodePlace) GetClusterId() []byte {
@@ -4350,7 +4506,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4518,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4531,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DrainRequest) GetForMs() uint64 {
@@ -4409,7 +4565,7 @@ type DrainMemberRequest struct {
 
 func (x *DrainMemberRequest) Reset() {
 	*x = DrainMemberRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4577,7 @@ func (x *DrainMemberRequest) String() string {
 func (*DrainMemberRequest) ProtoMessage() {}
 
 func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4590,7 @@ func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberRequest.ProtoReflect.Descriptor instead.
 func (*DrainMemberRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DrainMemberRequest) GetNodeId() uint64 {
@@ -4461,7 +4617,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4473,7 +4629,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4486,7 +4642,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -4511,7 +4667,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4679,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4692,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -4577,7 +4733,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4589,7 +4745,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4602,7 +4758,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -4621,7 +4777,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4633,7 +4789,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4646,7 +4802,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -4666,7 +4822,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4834,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4847,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -4716,7 +4872,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4728,7 +4884,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4741,7 +4897,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -4787,7 +4943,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4955,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4968,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -4858,7 +5014,7 @@ type SetMemberGoalsRequest struct {
 
 func (x *SetMemberGoalsRequest) Reset() {
 	*x = SetMemberGoalsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4870,7 +5026,7 @@ func (x *SetMemberGoalsRequest) String() string {
 func (*SetMemberGoalsRequest) ProtoMessage() {}
 
 func (x *SetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4883,7 +5039,7 @@ func (x *SetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberGoalsRequest.ProtoReflect.Descriptor instead.
 func (*SetMemberGoalsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetMemberGoalsRequest) GetAdd() *NewMember {
@@ -4923,7 +5079,7 @@ type NewMember struct {
 
 func (x *NewMember) Reset() {
 	*x = NewMember{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4935,7 +5091,7 @@ func (x *NewMember) String() string {
 func (*NewMember) ProtoMessage() {}
 
 func (x *NewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4948,7 +5104,7 @@ func (x *NewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMember.ProtoReflect.Descriptor instead.
 func (*NewMember) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *NewMember) GetNodeId() uint64 {
@@ -4994,7 +5150,7 @@ type GetMemberGoalsRequest struct {
 
 func (x *GetMemberGoalsRequest) Reset() {
 	*x = GetMemberGoalsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5006,7 +5162,7 @@ func (x *GetMemberGoalsRequest) String() string {
 func (*GetMemberGoalsRequest) ProtoMessage() {}
 
 func (x *GetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5019,7 +5175,7 @@ func (x *GetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMemberGoalsRequest.ProtoReflect.Descriptor instead.
 func (*GetMemberGoalsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 type GetMemberGoalsResponse struct {
@@ -5036,7 +5192,7 @@ type GetMemberGoalsResponse struct {
 
 func (x *GetMemberGoalsResponse) Reset() {
 	*x = GetMemberGoalsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5204,7 @@ func (x *GetMemberGoalsResponse) String() string {
 func (*GetMemberGoalsResponse) ProtoMessage() {}
 
 func (x *GetMemberGoalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5217,7 @@ func (x *GetMemberGoalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMemberGoalsResponse.ProtoReflect.Descriptor instead.
 func (*GetMemberGoalsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetMemberGoalsResponse) GetGoals() []*MemberGoal {
@@ -5099,7 +5255,7 @@ type MemberGoal struct {
 
 func (x *MemberGoal) Reset() {
 	*x = MemberGoal{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5267,7 @@ func (x *MemberGoal) String() string {
 func (*MemberGoal) ProtoMessage() {}
 
 func (x *MemberGoal) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5280,7 @@ func (x *MemberGoal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberGoal.ProtoReflect.Descriptor instead.
 func (*MemberGoal) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MemberGoal) GetNodeId() uint64 {
@@ -5165,7 +5321,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5177,7 +5333,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5190,7 +5346,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -5212,7 +5368,7 @@ type AcceptTimeRequest struct {
 
 func (x *AcceptTimeRequest) Reset() {
 	*x = AcceptTimeRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5224,7 +5380,7 @@ func (x *AcceptTimeRequest) String() string {
 func (*AcceptTimeRequest) ProtoMessage() {}
 
 func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5237,7 +5393,7 @@ func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeRequest.ProtoReflect.Descriptor instead.
 func (*AcceptTimeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *AcceptTimeRequest) GetGroup() uint32 {
@@ -5268,7 +5424,7 @@ type AcceptTimeResponse struct {
 
 func (x *AcceptTimeResponse) Reset() {
 	*x = AcceptTimeResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5280,7 +5436,7 @@ func (x *AcceptTimeResponse) String() string {
 func (*AcceptTimeResponse) ProtoMessage() {}
 
 func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5449,7 @@ func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeResponse.ProtoReflect.Descriptor instead.
 func (*AcceptTimeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AcceptTimeResponse) GetAgreedMs() uint64 {
@@ -5336,7 +5492,7 @@ type GiveUpRecordsRequest struct {
 
 func (x *GiveUpRecordsRequest) Reset() {
 	*x = GiveUpRecordsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5348,7 +5504,7 @@ func (x *GiveUpRecordsRequest) String() string {
 func (*GiveUpRecordsRequest) ProtoMessage() {}
 
 func (x *GiveUpRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5361,7 +5517,7 @@ func (x *GiveUpRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GiveUpRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GiveUpRecordsRequest) GetLog() string {
@@ -5416,7 +5572,7 @@ type GiveUpRecordsResponse struct {
 
 func (x *GiveUpRecordsResponse) Reset() {
 	*x = GiveUpRecordsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +5584,7 @@ func (x *GiveUpRecordsResponse) String() string {
 func (*GiveUpRecordsResponse) ProtoMessage() {}
 
 func (x *GiveUpRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +5597,7 @@ func (x *GiveUpRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GiveUpRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GiveUpRecordsResponse) GetNextOffset() uint64 {
@@ -5460,7 +5616,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5628,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5641,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -5505,7 +5661,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5517,7 +5673,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5530,7 +5686,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -5551,7 +5707,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5563,7 +5719,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5576,7 +5732,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -5606,7 +5762,7 @@ type ScrubStatus struct {
 
 func (x *ScrubStatus) Reset() {
 	*x = ScrubStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +5774,7 @@ func (x *ScrubStatus) String() string {
 func (*ScrubStatus) ProtoMessage() {}
 
 func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +5787,7 @@ func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
 func (*ScrubStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ScrubStatus) GetLastPassMs() uint64 {
@@ -5665,7 +5821,7 @@ type DamageReport struct {
 
 func (x *DamageReport) Reset() {
 	*x = DamageReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5677,7 +5833,7 @@ func (x *DamageReport) String() string {
 func (*DamageReport) ProtoMessage() {}
 
 func (x *DamageReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5690,7 +5846,7 @@ func (x *DamageReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
 func (*DamageReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DamageReport) GetFoundMs() uint64 {
@@ -5748,7 +5904,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5760,7 +5916,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5773,7 +5929,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -5836,7 +5992,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5848,7 +6004,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5861,7 +6017,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -5888,7 +6044,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5900,7 +6056,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5913,7 +6069,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -5932,7 +6088,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5944,7 +6100,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5957,7 +6113,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -5977,7 +6133,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5989,7 +6145,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6002,7 +6158,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -6021,7 +6177,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6033,7 +6189,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6046,7 +6202,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -6067,7 +6223,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6079,7 +6235,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6092,7 +6248,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -6120,7 +6276,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6288,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6301,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -6178,7 +6334,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6190,7 +6346,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6203,7 +6359,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -6247,7 +6403,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6259,7 +6415,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6272,7 +6428,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LogDigest) GetName() string {
@@ -6324,7 +6480,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6336,7 +6492,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6349,7 +6505,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -6396,7 +6552,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6408,7 +6564,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6421,7 +6577,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -6447,7 +6603,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6459,7 +6615,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6472,7 +6628,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -6522,7 +6678,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6534,7 +6690,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6547,7 +6703,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -6578,7 +6734,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6590,7 +6746,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6603,7 +6759,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -6643,7 +6799,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6655,7 +6811,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6668,7 +6824,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -6733,7 +6889,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6745,7 +6901,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6758,7 +6914,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -6783,7 +6939,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6795,7 +6951,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6808,7 +6964,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -6834,7 +6990,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6846,7 +7002,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6859,7 +7015,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -6923,7 +7079,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6935,7 +7091,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6948,7 +7104,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -6984,7 +7140,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6996,7 +7152,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7009,7 +7165,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -7045,7 +7201,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7057,7 +7213,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7070,7 +7226,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -7111,7 +7267,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7279,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7292,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -7182,7 +7338,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7194,7 +7350,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7207,7 +7363,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 type GetPlacementResponse struct {
@@ -7229,7 +7385,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7241,7 +7397,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7254,7 +7410,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -7311,7 +7467,7 @@ type AbandonedMove struct {
 
 func (x *AbandonedMove) Reset() {
 	*x = AbandonedMove{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7323,7 +7479,7 @@ func (x *AbandonedMove) String() string {
 func (*AbandonedMove) ProtoMessage() {}
 
 func (x *AbandonedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7336,7 +7492,7 @@ func (x *AbandonedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonedMove.ProtoReflect.Descriptor instead.
 func (*AbandonedMove) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AbandonedMove) GetGroup() uint32 {
@@ -7374,7 +7530,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7386,7 +7542,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7399,7 +7555,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -7451,7 +7607,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7463,7 +7619,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7476,7 +7632,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -7523,7 +7679,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7535,7 +7691,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7548,7 +7704,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -7609,7 +7765,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7621,7 +7777,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7634,7 +7790,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -7737,7 +7893,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7749,7 +7905,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7762,7 +7918,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -7797,7 +7953,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7809,7 +7965,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7822,7 +7978,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -7848,7 +8004,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7860,7 +8016,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7873,7 +8029,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -7894,7 +8050,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7906,7 +8062,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7919,7 +8075,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RestoreGroupRequest) GetGroup() uint32 {
@@ -7948,7 +8104,7 @@ type RestoreDecision struct {
 
 func (x *RestoreDecision) Reset() {
 	*x = RestoreDecision{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7960,7 +8116,7 @@ func (x *RestoreDecision) String() string {
 func (*RestoreDecision) ProtoMessage() {}
 
 func (x *RestoreDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7973,7 +8129,7 @@ func (x *RestoreDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreDecision.ProtoReflect.Descriptor instead.
 func (*RestoreDecision) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RestoreDecision) GetPreviousGeneration() uint64 {
@@ -8008,7 +8164,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8020,7 +8176,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8033,7 +8189,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RestoreGroupResponse) GetHasMajority() bool {
@@ -8088,7 +8244,7 @@ type Survivor struct {
 
 func (x *Survivor) Reset() {
 	*x = Survivor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8100,7 +8256,7 @@ func (x *Survivor) String() string {
 func (*Survivor) ProtoMessage() {}
 
 func (x *Survivor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8113,7 +8269,7 @@ func (x *Survivor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Survivor.ProtoReflect.Descriptor instead.
 func (*Survivor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Survivor) GetNodeId() uint64 {
@@ -8176,7 +8332,7 @@ type GroupRestore struct {
 
 func (x *GroupRestore) Reset() {
 	*x = GroupRestore{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8188,7 +8344,7 @@ func (x *GroupRestore) String() string {
 func (*GroupRestore) ProtoMessage() {}
 
 func (x *GroupRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8201,7 +8357,7 @@ func (x *GroupRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRestore.ProtoReflect.Descriptor instead.
 func (*GroupRestore) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *GroupRestore) GetGroup() uint32 {
@@ -8257,7 +8413,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05Token\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"\x84\x03\n" +
+	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"\xaf\x03\n" +
 	"\tPrincipal\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x05rules\x18\x02 \x03(\v2\x16.quorate.admin.v1.RuleR\x05rules\x12/\n" +
@@ -8266,15 +8422,18 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\vbytes_per_s\x18\x05 \x01(\x04H\x01R\tbytesPerS\x88\x01\x01\x12&\n" +
 	"\fstored_bytes\x18\x06 \x01(\x04H\x02R\vstoredBytes\x88\x01\x01\x12(\n" +
 	"\x10stored_bytes_now\x18\a \x01(\x04R\x0estoredBytesNow\x121\n" +
-	"\x14revoked_certificates\x18\b \x03(\tR\x13revokedCertificatesB\x10\n" +
+	"\x14revoked_certificates\x18\b \x03(\tR\x13revokedCertificates\x12\x1d\n" +
+	"\asponsor\x18\t \x01(\tH\x03R\asponsor\x88\x01\x01B\x10\n" +
 	"\x0e_appends_per_sB\x0e\n" +
 	"\f_bytes_per_sB\x0f\n" +
-	"\r_stored_bytes\"E\n" +
+	"\r_stored_bytesB\n" +
+	"\n" +
+	"\b_sponsor\"E\n" +
 	"\x15CertificateRevocation\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"&\n" +
 	"\x10GetAccessRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xc8\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf1\x01\n" +
 	"\x11GetAccessResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\benforced\x18\x02 \x01(\bR\benforced\x12;\n" +
@@ -8282,7 +8441,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"principals\x18\x03 \x03(\v2\x1b.quorate.admin.v1.PrincipalR\n" +
 	"principals\x12\x16\n" +
 	"\x06caller\x18\x04 \x01(\tR\x06caller\x12&\n" +
-	"\x0eadministrators\x18\x05 \x03(\tR\x0eadministrators\"\x89\x03\n" +
+	"\x0eadministrators\x18\x05 \x03(\tR\x0eadministrators\x12'\n" +
+	"\x0fallows_sponsors\x18\x06 \x01(\bR\x0eallowsSponsors\"\x89\x03\n" +
 	"\x13ChangeAccessRequest\x12-\n" +
 	"\x03set\x18\x01 \x03(\v2\x1b.quorate.admin.v1.PrincipalR\x03set\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x120\n" +
@@ -8310,14 +8470,27 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.quorate.admin.v1.RuleR\x04rule\"\x0f\n" +
-	"\rWhoAmIRequest\"\xd2\x01\n" +
+	"\rWhoAmIRequest\"\xca\x02\n" +
 	"\x0eWhoAmIResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\fR\tclusterId\x122\n" +
 	"\x05links\x18\x04 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\x123\n" +
-	"\x05rules\x18\x05 \x01(\v2\x1d.quorate.admin.v1.CallerRulesR\x05rules\";\n" +
+	"\x05rules\x18\x05 \x01(\v2\x1d.quorate.admin.v1.CallerRulesR\x05rules\x126\n" +
+	"\x06quotas\x18\x06 \x01(\v2\x1e.quorate.admin.v1.CallerQuotasR\x06quotas\x12>\n" +
+	"\texclusive\x18\a \x01(\v2 .quorate.admin.v1.ExclusiveNamesR\texclusive\"\xd6\x01\n" +
+	"\fCallerQuotas\x12'\n" +
+	"\rappends_per_s\x18\x01 \x01(\x04H\x00R\vappendsPerS\x88\x01\x01\x12#\n" +
+	"\vbytes_per_s\x18\x02 \x01(\x04H\x01R\tbytesPerS\x88\x01\x01\x12&\n" +
+	"\fstored_bytes\x18\x03 \x01(\x04H\x02R\vstoredBytes\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"charged_to\x18\x04 \x01(\tR\tchargedToB\x10\n" +
+	"\x0e_appends_per_sB\x0e\n" +
+	"\f_bytes_per_sB\x0f\n" +
+	"\r_stored_bytes\",\n" +
+	"\x0eExclusiveNames\x12\x1a\n" +
+	"\bpatterns\x18\x01 \x03(\tR\bpatterns\";\n" +
 	"\vCallerRules\x12,\n" +
 	"\x05rules\x18\x01 \x03(\v2\x16.quorate.admin.v1.RuleR\x05rules\"\x0f\n" +
 	"\rStatusRequest\"\xd4\b\n" +
@@ -8981,7 +9154,7 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(ServiceKind)(0),                // 0: quorate.admin.v1.ServiceKind
 	(LinkNotice)(0),                 // 1: quorate.admin.v1.LinkNotice
@@ -9003,105 +9176,107 @@ var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(*ExplainAccessResponse)(nil),   // 17: quorate.admin.v1.ExplainAccessResponse
 	(*WhoAmIRequest)(nil),           // 18: quorate.admin.v1.WhoAmIRequest
 	(*WhoAmIResponse)(nil),          // 19: quorate.admin.v1.WhoAmIResponse
-	(*CallerRules)(nil),             // 20: quorate.admin.v1.CallerRules
-	(*StatusRequest)(nil),           // 21: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 22: quorate.admin.v1.StatusResponse
-	(*ServiceReport)(nil),           // 23: quorate.admin.v1.ServiceReport
-	(*ReportServiceRequest)(nil),    // 24: quorate.admin.v1.ReportServiceRequest
-	(*ReportServiceResponse)(nil),   // 25: quorate.admin.v1.ReportServiceResponse
-	(*ServiceStatus)(nil),           // 26: quorate.admin.v1.ServiceStatus
-	(*LinkStatus)(nil),              // 27: quorate.admin.v1.LinkStatus
-	(*LinkContact)(nil),             // 28: quorate.admin.v1.LinkContact
-	(*RunnerStatus)(nil),            // 29: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 30: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 31: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 32: quorate.admin.v1.RecentResponse
-	(*TopicShare)(nil),              // 33: quorate.admin.v1.TopicShare
-	(*ConsumerShare)(nil),           // 34: quorate.admin.v1.ConsumerShare
-	(*KafkaGateway)(nil),            // 35: quorate.admin.v1.KafkaGateway
-	(*GroupCursors)(nil),            // 36: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 37: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 38: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 39: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 40: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 41: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 42: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 43: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 44: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 45: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 46: quorate.admin.v1.Members
-	(*Member)(nil),                  // 47: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 48: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 49: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 50: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 51: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 52: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 53: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 54: quorate.admin.v1.DrainRequest
-	(*DrainMemberRequest)(nil),      // 55: quorate.admin.v1.DrainMemberRequest
-	(*DrainResponse)(nil),           // 56: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 57: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 58: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 59: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 60: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 61: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 62: quorate.admin.v1.ChangeMembersRequest
-	(*SetMemberGoalsRequest)(nil),   // 63: quorate.admin.v1.SetMemberGoalsRequest
-	(*NewMember)(nil),               // 64: quorate.admin.v1.NewMember
-	(*GetMemberGoalsRequest)(nil),   // 65: quorate.admin.v1.GetMemberGoalsRequest
-	(*GetMemberGoalsResponse)(nil),  // 66: quorate.admin.v1.GetMemberGoalsResponse
-	(*MemberGoal)(nil),              // 67: quorate.admin.v1.MemberGoal
-	(*MembersResponse)(nil),         // 68: quorate.admin.v1.MembersResponse
-	(*AcceptTimeRequest)(nil),       // 69: quorate.admin.v1.AcceptTimeRequest
-	(*AcceptTimeResponse)(nil),      // 70: quorate.admin.v1.AcceptTimeResponse
-	(*GiveUpRecordsRequest)(nil),    // 71: quorate.admin.v1.GiveUpRecordsRequest
-	(*GiveUpRecordsResponse)(nil),   // 72: quorate.admin.v1.GiveUpRecordsResponse
-	(*RaiseLevelRequest)(nil),       // 73: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 74: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 75: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 76: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 77: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 78: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 79: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 80: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 81: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 82: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 83: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 84: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 85: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 86: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 87: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 88: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 89: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 90: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 91: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 92: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 93: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 94: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 95: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 96: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 97: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 98: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 99: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 100: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 101: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 102: quorate.admin.v1.GetPlacementResponse
-	(*AbandonedMove)(nil),           // 103: quorate.admin.v1.AbandonedMove
-	(*NodeLoad)(nil),                // 104: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 105: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 106: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 107: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 108: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 109: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 110: quorate.admin.v1.ChangePlacementResponse
-	(*RestoreGroupRequest)(nil),     // 111: quorate.admin.v1.RestoreGroupRequest
-	(*RestoreDecision)(nil),         // 112: quorate.admin.v1.RestoreDecision
-	(*RestoreGroupResponse)(nil),    // 113: quorate.admin.v1.RestoreGroupResponse
-	(*Survivor)(nil),                // 114: quorate.admin.v1.Survivor
-	(*GroupRestore)(nil),            // 115: quorate.admin.v1.GroupRestore
-	(*quoratev1.LogInfo)(nil),       // 116: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 117: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 118: quorate.v1.LeaderHint
+	(*CallerQuotas)(nil),            // 20: quorate.admin.v1.CallerQuotas
+	(*ExclusiveNames)(nil),          // 21: quorate.admin.v1.ExclusiveNames
+	(*CallerRules)(nil),             // 22: quorate.admin.v1.CallerRules
+	(*StatusRequest)(nil),           // 23: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 24: quorate.admin.v1.StatusResponse
+	(*ServiceReport)(nil),           // 25: quorate.admin.v1.ServiceReport
+	(*ReportServiceRequest)(nil),    // 26: quorate.admin.v1.ReportServiceRequest
+	(*ReportServiceResponse)(nil),   // 27: quorate.admin.v1.ReportServiceResponse
+	(*ServiceStatus)(nil),           // 28: quorate.admin.v1.ServiceStatus
+	(*LinkStatus)(nil),              // 29: quorate.admin.v1.LinkStatus
+	(*LinkContact)(nil),             // 30: quorate.admin.v1.LinkContact
+	(*RunnerStatus)(nil),            // 31: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 32: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 33: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 34: quorate.admin.v1.RecentResponse
+	(*TopicShare)(nil),              // 35: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 36: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 37: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 38: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 39: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 40: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 41: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 42: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 43: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 44: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 45: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 46: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 47: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 48: quorate.admin.v1.Members
+	(*Member)(nil),                  // 49: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 50: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 51: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 52: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 53: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 54: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 55: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 56: quorate.admin.v1.DrainRequest
+	(*DrainMemberRequest)(nil),      // 57: quorate.admin.v1.DrainMemberRequest
+	(*DrainResponse)(nil),           // 58: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 59: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 60: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 61: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 62: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 63: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 64: quorate.admin.v1.ChangeMembersRequest
+	(*SetMemberGoalsRequest)(nil),   // 65: quorate.admin.v1.SetMemberGoalsRequest
+	(*NewMember)(nil),               // 66: quorate.admin.v1.NewMember
+	(*GetMemberGoalsRequest)(nil),   // 67: quorate.admin.v1.GetMemberGoalsRequest
+	(*GetMemberGoalsResponse)(nil),  // 68: quorate.admin.v1.GetMemberGoalsResponse
+	(*MemberGoal)(nil),              // 69: quorate.admin.v1.MemberGoal
+	(*MembersResponse)(nil),         // 70: quorate.admin.v1.MembersResponse
+	(*AcceptTimeRequest)(nil),       // 71: quorate.admin.v1.AcceptTimeRequest
+	(*AcceptTimeResponse)(nil),      // 72: quorate.admin.v1.AcceptTimeResponse
+	(*GiveUpRecordsRequest)(nil),    // 73: quorate.admin.v1.GiveUpRecordsRequest
+	(*GiveUpRecordsResponse)(nil),   // 74: quorate.admin.v1.GiveUpRecordsResponse
+	(*RaiseLevelRequest)(nil),       // 75: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 76: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 77: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 78: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 79: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 80: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 81: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 82: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 83: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 84: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 85: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 86: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 87: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 88: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 89: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 90: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 91: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 92: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 93: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 94: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 95: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 96: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 97: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 98: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 99: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 100: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 101: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 102: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 103: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 104: quorate.admin.v1.GetPlacementResponse
+	(*AbandonedMove)(nil),           // 105: quorate.admin.v1.AbandonedMove
+	(*NodeLoad)(nil),                // 106: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 107: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 108: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 109: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 110: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 111: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 112: quorate.admin.v1.ChangePlacementResponse
+	(*RestoreGroupRequest)(nil),     // 113: quorate.admin.v1.RestoreGroupRequest
+	(*RestoreDecision)(nil),         // 114: quorate.admin.v1.RestoreDecision
+	(*RestoreGroupResponse)(nil),    // 115: quorate.admin.v1.RestoreGroupResponse
+	(*Survivor)(nil),                // 116: quorate.admin.v1.Survivor
+	(*GroupRestore)(nil),            // 117: quorate.admin.v1.GroupRestore
+	(*quoratev1.LogInfo)(nil),       // 118: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 119: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 120: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	7,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
@@ -9111,144 +9286,146 @@ var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	14,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
 	10,  // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
 	7,   // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	27,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	20,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
-	7,   // 9: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
-	44,  // 10: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	78,  // 11: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	42,  // 12: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	43,  // 13: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	41,  // 14: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	30,  // 15: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	27,  // 16: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	96,  // 17: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	76,  // 18: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
-	26,  // 19: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
-	0,   // 20: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
-	23,  // 21: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
-	23,  // 22: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
-	2,   // 23: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	29,  // 24: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	28,  // 25: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
-	1,   // 26: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
-	3,   // 27: quorate.admin.v1.RunnerStatus.cause:type_name -> quorate.admin.v1.RunnerCause
-	38,  // 28: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	39,  // 29: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	40,  // 30: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	36,  // 31: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	33,  // 32: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
-	35,  // 33: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
-	34,  // 34: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
-	37,  // 35: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	116, // 36: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	117, // 37: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	118, // 38: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	75,  // 39: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	46,  // 40: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	45,  // 41: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	47,  // 42: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	47,  // 43: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	52,  // 44: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	53,  // 45: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	47,  // 46: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	54,  // 47: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
-	64,  // 48: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
-	67,  // 49: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
-	46,  // 50: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
-	6,   // 51: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
-	46,  // 52: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	77,  // 53: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	118, // 54: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	87,  // 55: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	90,  // 56: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	93,  // 57: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	97,  // 58: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	98,  // 59: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	115, // 60: quorate.admin.v1.PlacementMap.restores:type_name -> quorate.admin.v1.GroupRestore
-	4,   // 61: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	99,  // 62: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	100, // 63: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	5,   // 64: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	96,  // 65: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	104, // 66: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	105, // 67: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	106, // 68: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	103, // 69: quorate.admin.v1.GetPlacementResponse.abandoned:type_name -> quorate.admin.v1.AbandonedMove
-	100, // 70: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	108, // 71: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	109, // 72: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	4,   // 73: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	96,  // 74: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	112, // 75: quorate.admin.v1.RestoreGroupRequest.decision:type_name -> quorate.admin.v1.RestoreDecision
-	114, // 76: quorate.admin.v1.RestoreGroupResponse.survivor:type_name -> quorate.admin.v1.Survivor
-	115, // 77: quorate.admin.v1.RestoreGroupResponse.restore:type_name -> quorate.admin.v1.GroupRestore
-	21,  // 78: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	31,  // 79: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	79,  // 80: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	54,  // 81: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	55,  // 82: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
-	57,  // 83: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	58,  // 84: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	60,  // 85: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	61,  // 86: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	62,  // 87: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	63,  // 88: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
-	65,  // 89: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
-	73,  // 90: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	69,  // 91: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
-	91,  // 92: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	94,  // 93: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	101, // 94: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	107, // 95: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	111, // 96: quorate.admin.v1.AdminService.RestoreGroup:input_type -> quorate.admin.v1.RestoreGroupRequest
-	71,  // 97: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
-	81,  // 98: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	83,  // 99: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	85,  // 100: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	11,  // 101: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	13,  // 102: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	16,  // 103: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	18,  // 104: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	24,  // 105: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
-	48,  // 106: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	88,  // 107: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	50,  // 108: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	22,  // 109: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	32,  // 110: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	80,  // 111: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	56,  // 112: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	56,  // 113: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
-	68,  // 114: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	59,  // 115: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	68,  // 116: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	68,  // 117: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	68,  // 118: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	68,  // 119: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
-	66,  // 120: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
-	74,  // 121: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	70,  // 122: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
-	92,  // 123: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	95,  // 124: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	102, // 125: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	110, // 126: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	113, // 127: quorate.admin.v1.AdminService.RestoreGroup:output_type -> quorate.admin.v1.RestoreGroupResponse
-	72,  // 128: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
-	82,  // 129: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	84,  // 130: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	86,  // 131: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	12,  // 132: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	15,  // 133: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	17,  // 134: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	19,  // 135: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	25,  // 136: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
-	49,  // 137: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	89,  // 138: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	51,  // 139: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	109, // [109:140] is the sub-list for method output_type
-	78,  // [78:109] is the sub-list for method input_type
-	78,  // [78:78] is the sub-list for extension type_name
-	78,  // [78:78] is the sub-list for extension extendee
-	0,   // [0:78] is the sub-list for field type_name
+	29,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	22,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
+	20,  // 9: quorate.admin.v1.WhoAmIResponse.quotas:type_name -> quorate.admin.v1.CallerQuotas
+	21,  // 10: quorate.admin.v1.WhoAmIResponse.exclusive:type_name -> quorate.admin.v1.ExclusiveNames
+	7,   // 11: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
+	46,  // 12: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	80,  // 13: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	44,  // 14: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	45,  // 15: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	43,  // 16: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	32,  // 17: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	29,  // 18: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	98,  // 19: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	78,  // 20: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	28,  // 21: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
+	0,   // 22: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
+	25,  // 23: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
+	25,  // 24: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
+	2,   // 25: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
+	31,  // 26: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	30,  // 27: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
+	1,   // 28: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
+	3,   // 29: quorate.admin.v1.RunnerStatus.cause:type_name -> quorate.admin.v1.RunnerCause
+	40,  // 30: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	41,  // 31: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	42,  // 32: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	38,  // 33: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	35,  // 34: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	37,  // 35: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	36,  // 36: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	39,  // 37: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	118, // 38: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	119, // 39: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	120, // 40: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	77,  // 41: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	48,  // 42: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	47,  // 43: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	49,  // 44: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	49,  // 45: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	54,  // 46: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	55,  // 47: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	49,  // 48: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	56,  // 49: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
+	66,  // 50: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
+	69,  // 51: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
+	48,  // 52: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
+	6,   // 53: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
+	48,  // 54: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	79,  // 55: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	120, // 56: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	89,  // 57: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	92,  // 58: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	95,  // 59: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	99,  // 60: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	100, // 61: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	117, // 62: quorate.admin.v1.PlacementMap.restores:type_name -> quorate.admin.v1.GroupRestore
+	4,   // 63: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	101, // 64: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	102, // 65: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	5,   // 66: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	98,  // 67: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	106, // 68: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	107, // 69: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	108, // 70: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	105, // 71: quorate.admin.v1.GetPlacementResponse.abandoned:type_name -> quorate.admin.v1.AbandonedMove
+	102, // 72: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	110, // 73: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	111, // 74: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	4,   // 75: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	98,  // 76: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	114, // 77: quorate.admin.v1.RestoreGroupRequest.decision:type_name -> quorate.admin.v1.RestoreDecision
+	116, // 78: quorate.admin.v1.RestoreGroupResponse.survivor:type_name -> quorate.admin.v1.Survivor
+	117, // 79: quorate.admin.v1.RestoreGroupResponse.restore:type_name -> quorate.admin.v1.GroupRestore
+	23,  // 80: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	33,  // 81: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	81,  // 82: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	56,  // 83: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	57,  // 84: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
+	59,  // 85: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	60,  // 86: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	62,  // 87: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	63,  // 88: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	64,  // 89: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	65,  // 90: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
+	67,  // 91: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
+	75,  // 92: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	71,  // 93: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
+	93,  // 94: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	96,  // 95: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	103, // 96: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	109, // 97: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	113, // 98: quorate.admin.v1.AdminService.RestoreGroup:input_type -> quorate.admin.v1.RestoreGroupRequest
+	73,  // 99: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
+	83,  // 100: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	85,  // 101: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	87,  // 102: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	11,  // 103: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	13,  // 104: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	16,  // 105: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	18,  // 106: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	26,  // 107: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
+	50,  // 108: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	90,  // 109: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	52,  // 110: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	24,  // 111: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	34,  // 112: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	82,  // 113: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	58,  // 114: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	58,  // 115: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
+	70,  // 116: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	61,  // 117: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	70,  // 118: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	70,  // 119: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	70,  // 120: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	70,  // 121: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
+	68,  // 122: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
+	76,  // 123: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	72,  // 124: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
+	94,  // 125: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	97,  // 126: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	104, // 127: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	112, // 128: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	115, // 129: quorate.admin.v1.AdminService.RestoreGroup:output_type -> quorate.admin.v1.RestoreGroupResponse
+	74,  // 130: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
+	84,  // 131: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	86,  // 132: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	88,  // 133: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	12,  // 134: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	15,  // 135: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	17,  // 136: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	19,  // 137: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	27,  // 138: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
+	51,  // 139: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	91,  // 140: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	53,  // 141: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	111, // [111:142] is the sub-list for method output_type
+	80,  // [80:111] is the sub-list for method input_type
+	80,  // [80:80] is the sub-list for extension type_name
+	80,  // [80:80] is the sub-list for extension extendee
+	0,   // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -9258,34 +9435,35 @@ func file_quorate_admin_v1_admin_proto_init() {
 	}
 	file_quorate_admin_v1_admin_proto_msgTypes[2].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[21].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[13].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[22].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[23].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[28].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[32].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[37].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[44].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[34].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[39].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[46].OneofWrappers = []any{
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[50].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[55].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[62].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[64].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[69].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[70].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[97].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[100].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[66].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[71].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[99].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[102].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
 		(*ChangePlacementRequest_Duty)(nil),
 		(*ChangePlacementRequest_Cancel)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[108].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[110].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -9294,7 +9472,7 @@ func file_quorate_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   109,
+			NumMessages:   111,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

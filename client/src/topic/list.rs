@@ -10,7 +10,7 @@ use crate::{AvailableLogs, Consistency, LogInfo};
 /// Whether lists for people leave out this log, because it is a lock or is for Quorate's own use.
 #[must_use]
 pub fn is_internal(log: &str) -> bool {
-    topics::is_internal(log) || log.starts_with("_locks/")
+    topics::is_internal(log) || log.starts_with(quorate_proto::route::LOCK_PREFIX)
 }
 
 /// A topic in a [`Listing`].

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use super::guard;
 use crate::{
     access::PrincipalName,
+    access::decided::{self, Limits},
     apply::{Applied, Context, Done, Session, or_refuse},
     codec::owned,
     command::{Append, CursorId, PartView},
@@ -65,6 +66,7 @@ pub(crate) fn apply<V: View>(
     acks: &[(CursorId, Ack)],
 ) -> Applied<Append> {
     assert!(!parts.is_empty(), "a decoded append has at least one part");
+    let limits = Limits::of(session, context.principal, decided::is_step(parts, acks))?;
     let mut verdicts = Vec::with_capacity(parts.len());
     for (n, part) in parts.iter().enumerate() {
         if parts[..n].iter().any(|earlier| earlier.log == part.log) {
@@ -72,7 +74,7 @@ pub(crate) fn apply<V: View>(
             let refused = Refused::DuplicateLog(owned(part.log));
             return Ok(Done::refused(log.as_ref(), refused));
         }
-        match check(session, part)? {
+        match check(session, part, limits)? {
             Verdict::Refused(log, refused) => return Ok(Done::refused(log.as_ref(), refused)),
             verdict => verdicts.push(verdict),
         }
@@ -89,7 +91,9 @@ pub(crate) fn apply<V: View>(
         let refused = Refused::SequenceReused { log: owned(parts[at].log), got };
         return Ok(Done::refused(Some(log), refused));
     }
-    if let Some(done) = over_quota(session, parts, &verdicts)? {
+    if limits == Limits::Apply
+        && let Some(done) = over_quota(session, parts, &verdicts)?
+    {
         return Ok(done);
     }
     let is_repetition = verdicts.iter().any(repeated);
@@ -174,19 +178,20 @@ fn over_quota<V: View>(
             wanted.entry(owner).or_insert((0, log)).0 += charge;
         }
     }
+    let mut charges = crate::access::storage::Charges::default();
     for (owner, (bytes, log)) in wanted {
-        let principal = session.principal(owner.as_str())?;
-        let Some(limit) = principal.and_then(|owner| owner.quotas.stored_bytes) else { continue };
-        let stored_bytes = session.stored_in_cluster(owner)?;
-        if bytes > 0 && stored_bytes.saturating_add(bytes) > limit {
-            let refused = Refused::NoRoom { owner: owner.to_string(), stored_bytes, limit };
+        if let Some(refused) = charges.add(session, owner, bytes)? {
             return Ok(Some(Done::refused(Some(log), refused)));
         }
     }
     Ok(None)
 }
 
-fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<Verdict, ViewError> {
+fn check<V: View>(
+    session: &mut Session<'_, V>,
+    part: &PartView<'_>,
+    limits: Limits,
+) -> Result<Verdict, ViewError> {
     if part.is_guard() {
         return Ok(Verdict::Guard);
     }
@@ -218,12 +223,12 @@ fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<V
             Some(Refused::SequenceStale { log: name(), got, expected: Sequence(head.0.next) })
         }
         Order::Fenced { current } => Some(Refused::ProducerFenced { log: name(), current }),
-        Order::Next | Order::Gap { .. } => conditions(session, part, &log, order, head.1)?,
+        Order::Next | Order::Gap { .. } => conditions(session, part, &log, order, head.1, limits)?,
     };
     if let Some(refused) = refused {
         return Ok(Verdict::Refused(Some(log), refused));
     }
-    let rows = match table::append::check(session, &log, part)? {
+    let rows = match table::append::check(session, &log, part, limits)? {
         Ok(rows) => rows,
         Err(refused) => return Ok(Verdict::Refused(Some(log), refused)),
     };
@@ -284,6 +289,7 @@ fn conditions<V: View>(
     log: &LogMeta,
     order: Order,
     first: First,
+    limits: Limits,
 ) -> Result<Option<Refused>, ViewError> {
     let h = &part.header;
     let name = || owned(part.log);
@@ -319,7 +325,8 @@ fn conditions<V: View>(
             return Ok(Some(Refused::Overflow { log: name(), what: "the producer sequence" }));
         }
     }
-    if let Some(retained) = log.retained
+    if limits == Limits::Apply
+        && let Some(retained) = log.retained
         && let Some(limit) =
             retained.retention.refuses(log, h.count.into(), counted_bytes(session, log, part)?)
         && !(session.has(FormatLevel::SAFEGUARDS)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::header::PartHeader;
 use crate::{
-    access::{Action, Permission},
+    access::{Action, Permission, decided},
     batch::Body,
     codec::{Input, Malformed, Output, owned, put_text},
     command::{Command, CommandView, CursorId, Kinds, answer},
@@ -128,7 +128,8 @@ impl Append {
         // A key condition tells whether the key has a row.
         let compared = parts.iter().filter(|part| part.keys.iter().any(|keys| !keys.is_empty()));
         let needs = appended.chain(compared.map(|part| (Action::Read, Some(part.log))));
-        Permission::all(needs).and_cursors(acks.iter().map(|(id, _)| id))
+        let permission = Permission::all(needs).and_cursors(acks.iter().map(|(id, _)| id));
+        permission.or_a_publisher(decided::is_step(parts, acks))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::apply::fencing;
 use crate::{
+    access::decided::Limits,
     apply::{Done, Session},
     codec::owned,
     command::PartView,
@@ -28,7 +29,7 @@ pub(super) fn check<V: View, T>(
         Some(expected) if expected != actual => {
             Some(Refused::OffsetMismatch { log: owned(part.log), expected, actual })
         }
-        _ => table::append::check(session, &log, part)?.err(),
+        _ => table::append::check(session, &log, part, Limits::Apply)?.err(),
     };
     Ok(refused.map(|refused| Done::refused(Some(&log), refused)))
 }

@@ -51,6 +51,8 @@ pub(crate) struct Session<'v, V> {
     pub(crate) copied_bytes: usize,
     /// Tables whose rows in the view this session has deleted.
     pub(crate) cleared_tables: BTreeSet<Incarnation>,
+    /// Logs that are known to be partitions. [`crate::attributes`] maintains this.
+    pub(crate) partitions: BTreeSet<Incarnation>,
     /// Batches appended by this session, in order.
     pub(crate) appended: BTreeMap<Incarnation, Vec<BatchKey>>,
     /// For copies that this session has cut or refilled: the view's batches count only in this range.
@@ -90,6 +92,7 @@ impl<'v, V: View> Session<'v, V> {
             rows: BTreeMap::new(),
             copied_bytes: 0,
             cleared_tables: BTreeSet::new(),
+            partitions: BTreeSet::new(),
             appended: BTreeMap::new(),
             reshaped: BTreeMap::new(),
             placeholders: BTreeMap::new(),

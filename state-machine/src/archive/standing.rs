@@ -11,6 +11,7 @@ use crate::{
     cursor::{self, CursorName},
     keys,
     level::FormatLevel,
+    retention::lock::has_chosen_retention,
     types::{LogName, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
@@ -141,7 +142,7 @@ fn covering<V: View>(
     name: &LogName,
     log: &LogMeta,
 ) -> Result<Vec<HoldNewLogs>, ViewError> {
-    if log.retained.is_none() || !session.has(FormatLevel::SAFEGUARDS) {
+    if !has_chosen_retention(session, name.as_str(), log) || !session.has(FormatLevel::SAFEGUARDS) {
         return Ok(Vec::new());
     }
     let is_partition = attributes::is_partition(session, log)?;

@@ -128,6 +128,19 @@ pub(crate) fn is_partition<V: View>(
     Ok(crate::topic::is_marked(load(session, log)?.as_ref().map(|found| &found.attributes)))
 }
 
+/// The same for a log that has attributes. It reads them once per session, because each append may ask.
+pub(crate) fn has_mark<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+) -> Result<bool, ViewError> {
+    if session.partitions.contains(&of) {
+        return Ok(true);
+    }
+    let is_marked = crate::topic::is_marked(Some(&Attributes::of_row(session.row(&key(of))?)?));
+    session.partitions.extend(is_marked.then_some(of));
+    Ok(is_marked)
+}
+
 /// Gives a log these attributes unless it has them, and adds a change to the digest. The caller stores the log.
 pub(crate) fn store<V: View>(
     session: &mut Session<'_, V>,
@@ -145,6 +158,7 @@ pub(crate) fn store<V: View>(
     });
     session.fold(row.as_deref().unwrap_or(&[0]));
     session.set_row(key(log.incarnation), row);
+    session.partitions.remove(&log.incarnation);
     log.attributes_version = new.map_or(0, |new| new.version);
     log.savings.in_topic = log.savings.total_bytes > 0
         && new.is_some_and(|new| crate::topic::is_part(&new.attributes));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::leap;
 use crate::{
-    access::PrincipalName,
+    access::{PrincipalName, storage::Charges},
     append,
     apply::{Applied, Context, Done, Session, or_refuse},
     attributes,
@@ -44,13 +44,13 @@ pub(super) fn apply<V: View>(
     copies: &[LogCopy],
 ) -> Applied<CopyLogs> {
     // Anyone but an administrator owns its copies, so that it can't evade its storage quota.
-    let limited = match context.principal {
-        Some(name) => session.principal(name)?.filter(|p| !p.is_administrator()).map(|p| {
-            (PrincipalName::new(name).expect("decoding checks names"), p.quotas.stored_bytes)
-        }),
-        None => None,
+    let owner = match context.principal {
+        Some(name) if session.principal(name)?.is_some_and(|p| !p.is_administrator()) => {
+            Some(PrincipalName::new(name).expect("decoding checks names"))
+        }
+        _ => None,
     };
-    let owner = limited.as_ref().map(|(name, _)| name);
+    let owner = owner.as_ref();
     let (mut names, mut incarnations, mut all) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for copy in copies {
         if !names.insert(&copy.name) || !incarnations.insert(copy.incarnation) {
@@ -62,12 +62,10 @@ pub(super) fn apply<V: View>(
     if session.group.logs + new_logs > MAX_LOGS_PER_GROUP {
         return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
     }
-    if let Some((owner, Some(limit))) = limited {
+    if let Some(owner) = owner {
         let bytes: u64 = all.iter().flat_map(|c| c.batches).map(CopiedBatch::bytes).sum();
         let bytes = bytes + all.iter().map(|checked| checked.copy.rows.bytes()).sum::<u64>();
-        let stored_bytes = session.stored_in_cluster(&owner)?;
-        if bytes > 0 && stored_bytes.saturating_add(bytes) > limit {
-            let refused = Refused::NoRoom { owner: owner.to_string(), stored_bytes, limit };
+        if let Some(refused) = Charges::default().add(session, owner, bytes)? {
             return Ok(Done::refused(None, refused));
         }
     }

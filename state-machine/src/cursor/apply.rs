@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::{Ack, AckRefused, Cursor, Mode, Scene, Start, Summary};
 use crate::{
+    access::decided::Limits,
     apply::{Applied, Done, Session},
     command::{Acknowledge, CursorId},
     keys::{self, CURSOR},
@@ -15,6 +16,9 @@ use crate::{
     values::LogMeta,
     view::{View, ViewError},
 };
+
+/// The most cursors that a log can have, including those of decided commits.
+pub(super) const MAX_CURSORS_WITH_RESERVE: u64 = 2 * MAX_CURSORS_PER_LOG;
 
 /// A valid acknowledgement, and the cursor after it.
 pub(crate) type Acknowledged<'a> = (&'a CursorId, Incarnation, Cursor);
@@ -61,10 +65,35 @@ pub(super) fn count<V: View>(
     change: (i64, i64),
     gone: Option<&Cursor>,
 ) -> Result<Result<(), Refused>, ViewError> {
+    count_within(session, log, name, change, gone, MAX_CURSORS_PER_LOG)
+}
+
+/// Counts a new cursor that keeps no records. Those of decided commits have a reserve of the same size as the limit.
+pub(super) fn count_new<V: View>(
+    session: &mut Session<'_, V>,
+    log: &LogMeta,
+    name: &crate::types::LogName,
+    limits: Limits,
+) -> Result<Result<(), Refused>, ViewError> {
+    let most = match limits {
+        Limits::Apply => MAX_CURSORS_PER_LOG,
+        Limits::Waived => MAX_CURSORS_WITH_RESERVE,
+    };
+    count_within(session, log, name, (1, 0), None, most)
+}
+
+fn count_within<V: View>(
+    session: &mut Session<'_, V>,
+    log: &LogMeta,
+    name: &crate::types::LogName,
+    change: (i64, i64),
+    gone: Option<&Cursor>,
+    most: u64,
+) -> Result<Result<(), Refused>, ViewError> {
     let mut summary = summary(session, log.incarnation)?;
     summary.first_claim = summary.first_claim.max(gone.map_or(0, Cursor::next_claim));
     for (what, number, change, limit) in [
-        ("cursors", &mut summary.cursors, change.0, MAX_CURSORS_PER_LOG),
+        ("cursors", &mut summary.cursors, change.0, most),
         ("cursors that keep records", &mut summary.holding, change.1, MAX_HOLDING_CURSORS),
     ] {
         *number = number.checked_add_signed(change).ok_or_else(|| {

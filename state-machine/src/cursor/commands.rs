@@ -5,14 +5,17 @@ use bytes::Bytes;
 use super::{
     Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Start,
     apply::{
-        acknowledge, beyond, count, load, offset_of, scene, settle, store, store_acknowledged,
-        summary, would_trim_unread, wrong_mode,
+        acknowledge, beyond, count, count_new, load, offset_of, scene, settle, store,
+        store_acknowledged, summary, would_trim_unread, wrong_mode,
     },
     codec::{ack, id, mode, put_ack, put_id, put_start, start},
     lock, mirror,
 };
 use crate::{
-    access::{Action, Permission},
+    access::{
+        Action, Permission,
+        decided::{self, Limits},
+    },
     apply::{Applied, Context, Done, Session, or_refuse},
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{Kinds, Replicated, answer},
@@ -92,11 +95,12 @@ impl Replicated for ClaimRecords {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::all([]).and_cursors([&self.id])
+        Permission::all([]).and_cursors([&self.id]).or_a_publisher(decided::is_progress(&self.id))
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let Self { id, ask } = self;
+        let limits = Limits::of(session, context.principal, decided::is_progress(id))?;
         let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
         let found = load(session, of, name)?;
@@ -129,7 +133,7 @@ impl Replicated for ClaimRecords {
                            record, or the earlier ones would be trimmed unread";
             return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
         }
-        if !exists && let Err(refused) = count(session, &log, &id.log, (1, 0), None)? {
+        if !exists && let Err(refused) = count_new(session, &log, &id.log, limits)? {
             return refuse(refused);
         }
         if lock::is_lock(session, id, &cursor) {
@@ -342,8 +346,8 @@ impl Replicated for DeleteCursor {
         let name = self.id.name.as_str();
         if name.starts_with(KAFKA_PREFIX) {
             permission.or_since(Action::Read, FormatLevel::KAFKA)
-        } else if name.starts_with(super::TRANSACTION_PREFIX) {
-            permission.or_since(Action::Append, FormatLevel::SAFEGUARDS)
+        } else if decided::is_progress(&self.id) {
+            permission.or_since(Action::Append, FormatLevel::SAFEGUARDS).or_a_publisher(true)
         } else {
             permission
         }

@@ -5,14 +5,14 @@ use bytes::Bytes;
 
 use super::{
     Cursor, KAFKA_PREFIX, Mode,
-    apply::{count, load, store, summary, would_trim_unread, wrong_mode},
+    apply::{count_new, load, store, summary, would_trim_unread, wrong_mode},
     codec::{id, put_id},
     mirror,
 };
 use crate::{
-    access::{Action, Permission},
+    access::{Action, Permission, decided::Limits},
     apply::{Applied, Context, Done, Session, or_refuse},
-    codec::{Input, Malformed, Output, put_sized, put_varint, sized},
+    codec::{Input, Malformed, Output, put_option, put_sized, put_varint, sized},
     command::{CursorId, Kinds, Replicated, answer},
     level::FormatLevel,
     limits::MAX_CURSOR_STATE_BYTES,
@@ -23,6 +23,8 @@ use crate::{
 };
 
 const COMMIT: u8 = 40;
+/// [`COMMIT`], followed by [`Decided`].
+const COMMIT_DECIDED: u8 = 72;
 
 /// What a cursor keeps of its last commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,22 +57,34 @@ pub struct CommitCursor {
     /// Refuse if the last commit had a higher one.
     pub epoch: u64,
     pub state: Bytes,
+    /// `Some`: the offset belongs to a transaction whose commit is decided.
+    pub decided: Option<Decided>,
+}
+
+/// A publisher's commit ([`crate::access::decided`]) is refused only in favour of a later one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Decided {
+    /// A higher epoch that no coordinator has given, and that this commit replaces.
+    pub replaces_epoch: Option<u64>,
 }
 
 answer!(CommitCursor => CursorCommitted(incarnation: Incarnation));
 
 impl Replicated for CommitCursor {
-    const KINDS: Kinds = &[(COMMIT, FormatLevel::KAFKA)];
+    const KINDS: Kinds = &[(COMMIT, FormatLevel::KAFKA), (COMMIT_DECIDED, FormatLevel::SERVICE)];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(COMMIT);
+        out.push(if self.decided.is_some() { COMMIT_DECIDED } else { COMMIT });
         put_id(out, &self.id);
         put_varint(out, self.offset.0);
         put_varint(out, self.epoch);
         put_sized(out, &self.state);
+        if let Some(decided) = self.decided {
+            put_option(out, decided.replaces_epoch);
+        }
     }
 
-    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let (id, offset, epoch) = (id(input)?, Offset(input.varint()?), input.varint()?);
         let state = sized(input)?;
         // Otherwise `read` would be enough to move any cursor back.
@@ -80,37 +94,50 @@ impl Replicated for CommitCursor {
         if state.len() > MAX_CURSOR_STATE_BYTES {
             return Err(Malformed("a state that is too long"));
         }
-        Ok(Self { id, offset, epoch, state: Bytes::copy_from_slice(state) })
+        let decided = match kind {
+            COMMIT_DECIDED => Some(Decided { replaces_epoch: input.option()? }),
+            _ => None,
+        };
+        Ok(Self { id, offset, epoch, state: Bytes::copy_from_slice(state), decided })
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Read, &self.id.log)
+        Permission::on_log(Action::Read, &self.id.log).or_a_publisher(self.decided.is_some())
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
-        let Self { id, offset, epoch, state } = self;
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        let Self { id, offset, epoch, state, decided } = self;
+        let limits = Limits::of(session, context.principal, decided.is_some())?;
+        let waived = decided.filter(|_| limits == Limits::Waived);
         let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
         let refuse = |refused| Ok(Done::refused(Some(&log), refused));
         let position = log.next_offset.min(*offset);
         let mut cursor = match load(session, of, name)? {
             Some(cursor) if cursor.mode != Mode::Ordered => {
-                return refuse(wrong_mode(id, cursor.mode));
+                if waived.is_none() {
+                    return refuse(wrong_mode(id, cursor.mode));
+                }
+                // The name is reserved for the group, so workers have no right to this cursor.
+                Cursor {
+                    hold: cursor.hold,
+                    ..Cursor::new(Mode::Ordered, position, cursor.next_claim)
+                }
             }
             Some(Cursor { commit: Some(Commit { epoch: current, .. }), .. })
-                if current > *epoch =>
+                if current > *epoch && waived.and_then(|it| it.replaces_epoch) != Some(current) =>
             {
                 let (cursor, epoch) = (id.name.clone(), *epoch);
                 return refuse(Refused::CommitFenced { cursor, epoch, current });
             }
             Some(cursor) => cursor,
-            None if would_trim_unread(session, &log, position)? => {
+            None if waived.is_none() && would_trim_unread(session, &log, position)? => {
                 let why = "as the only cursor of a log that trims acknowledged records, its first commit could \
                            trim records unread. Create it first, with `quorate cursor move`";
                 return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
             }
             None => {
-                if let Err(refused) = count(session, &log, &id.log, (1, 0), None)? {
+                if let Err(refused) = count_new(session, &log, &id.log, limits)? {
                     return refuse(refused);
                 }
                 Cursor::new(Mode::Ordered, position, summary(session, of)?.first_claim)

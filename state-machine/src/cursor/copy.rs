@@ -11,6 +11,7 @@ use crate::{
     command::LogCopy,
     copy::leap,
     keys::{self, CURSOR, HOLD},
+    level::FormatLevel,
     limits::{MAX_CURSOR_PIECES, MAX_CURSOR_STATE_BYTES, MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
     outcome::Refused,
     types::{LogName, Offset},
@@ -131,10 +132,12 @@ pub(crate) fn check<V: View>(
         return Ok(Some(Refused::BadCopy { log, why: "a cursor appears twice" }));
     }
     let Summary { cursors, holding, .. } = summary(session, copy)?;
-    let counts = [
-        ("cursors", cursors, MAX_CURSORS_PER_LOG),
-        ("cursors that keep records", holding, MAX_HOLDING_CURSORS),
-    ];
+    let most = match session.has(FormatLevel::SERVICE) {
+        true => super::apply::MAX_CURSORS_WITH_RESERVE,
+        false => MAX_CURSORS_PER_LOG,
+    };
+    let counts =
+        [("cursors", cursors, most), ("cursors that keep records", holding, MAX_HOLDING_CURSORS)];
     let over = counts.into_iter().find(|(_, count, limit)| count > limit);
     Ok(over.map(|(what, _, limit)| Refused::TooManyCursors { log, what, limit }))
 }

@@ -7,7 +7,10 @@
 //! - A restored or promoted copy does not know the last renewal. Holders keep the length of their
 //!   lease in the cursor's state until they release the lock, and the next claim waits that long.
 
-use super::{Claim, Cursor, Mode, apply::summary};
+use super::{
+    Claim, Cursor, Mode,
+    apply::{load, store, summary},
+};
 use crate::{
     apply::Session,
     command::CursorId,
@@ -17,7 +20,7 @@ use crate::{
     view::{View, ViewError},
 };
 
-const LOG_PREFIX: &str = "_locks/";
+pub(crate) const LOG_PREFIX: &str = "_locks/";
 const CURSOR: &str = "lock";
 
 /// The field of the state, which is a JSON object.
@@ -60,6 +63,22 @@ pub(super) fn before_claim<V: View>(
     cursor.rest_until(summary(session, of)?.lock_held_until_ms);
     cursor.replace_dropped_claim(session.lease_time());
     Ok(())
+}
+
+/// Whether a claim would have to wait. Like a claim, this starts the rest of a lock whose claim was dropped.
+pub(crate) fn is_taken<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+) -> Result<bool, ViewError> {
+    let now = session.lease_time();
+    let stored = load(session, of, CURSOR)?.filter(|cursor| cursor.mode == Mode::Ordered);
+    let Some(stored) = stored else { return Ok(summary(session, of)?.lock_held_until_ms > now) };
+    let mut cursor = stored.clone();
+    before_claim(session, of, &mut cursor)?;
+    if cursor != stored {
+        store(session, of, CURSOR, Some(&cursor));
+    }
+    Ok(cursor.held_until_ms() > now)
 }
 
 /// The lease that a holder has stored. All replicas must agree on it, so no library parses it.

@@ -29,7 +29,7 @@ pub(crate) mod copy;
 mod deliveries;
 pub(crate) mod holds;
 mod leases;
-mod lock;
+pub(crate) mod lock;
 mod messages;
 pub(crate) mod mirror;
 mod missed;

@@ -143,6 +143,7 @@ impl Replicated for RaiseLevel {
         ties::record::begin(session, earlier_level)?;
         crate::mirror::site_local::release_copies(session, earlier_level)?;
         crate::table::compaction::moves::begin_all(session, earlier_level)?;
+        crate::retention::lock::adopt_all(session, earlier_level)?;
         Ok(Done::accepted(None, session.group.level))
     }
 }

@@ -4,13 +4,14 @@ use bytes::Bytes;
 
 use super::{find, find_any, remove};
 use crate::{
-    access::{self, Action, Permission, PrincipalName},
+    access::{self, Action, OWNER_ATTRIBUTE, Permission, PrincipalName, decided},
     apply::{Applied, Context, Done, Session, or_refuse},
     archive,
     attributes::{self, Attributes, Versioned},
     codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
     command::{Kinds, Replicated, answer},
     copy::commands::{put_retention, read_retention},
+    cursor::lock,
     keys,
     level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, MAX_LOGS_PER_GROUP, MAX_MIN_EPOCH},
@@ -145,7 +146,16 @@ impl Replicated for CreateLog {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Create, &self.name)
+        let permission = Permission::on_log(Action::Create, &self.name);
+        let is_plain = self.read_level.is_none()
+            && self.retention.is_none()
+            && self.table.is_none()
+            && self.attributes.is_none();
+        // Unused locks are deleted, so whoever may take one may create it again.
+        match is_plain && self.name.as_str().starts_with(lock::LOG_PREFIX) {
+            true => permission.or_since(Action::Fence, FormatLevel::SERVICE),
+            false => permission,
+        }
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
@@ -153,6 +163,7 @@ impl Replicated for CreateLog {
         if let Some(log) = session.log(name)?.cloned() {
             let description = attributes::describe(session, &self.name, &log)?;
             return Ok(if self.if_absent && (self.table.is_none() || log.table.is_some()) {
+                retention::lock::note_use(session, name)?;
                 Done::accepted(Some(&log), (description, false))
             } else {
                 Done::refused(Some(&log), Refused::LogExists(Box::new(description)))
@@ -181,11 +192,14 @@ impl Replicated for CreateLog {
         compaction::adopt_with(session, &mut log, self.attributes.as_ref());
         log.mirroring = mirror::of_new_log(session, name, incarnation)?;
         if session.has(FormatLevel::CURSORS) {
-            log.owner = context.principal.and_then(|owner| PrincipalName::new(owner).ok());
+            let named = self.attributes.as_ref().and_then(|all| all.entries().get(OWNER_ATTRIBUTE));
+            let owner = match named {
+                Some(named) if decided::is_publisher(session, context.principal)? => Some(&**named),
+                _ => context.principal,
+            };
+            log.owner = owner.and_then(|owner| PrincipalName::new(owner).ok());
         }
-        if self.retention.is_some() {
-            retention::apply::apply_to(session, name, &mut log, self.retention)?;
-        }
+        retention::apply::apply_to(session, name, &mut log, self.retention)?;
         let first = self.attributes.clone().map(|attributes| Versioned { version: 1, attributes });
         attributes::store(session, &mut log, first.as_ref())?;
         archive::standing::hold_new_log(session, &self.name, &log)?;
@@ -370,6 +384,7 @@ impl Replicated for Fence {
             return Ok(Done::refused(Some(&log), overflow()));
         }
         let floor = session.group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
+        let floor = floor.max(retention::lock::token_floor(session, name));
         let Some(epoch) = floor.max(min.saturating_sub(1)).checked_add(1) else {
             return Ok(Done::refused(Some(&log), overflow()));
         };

@@ -54,8 +54,9 @@ pub(crate) fn remove<V: View>(
     name: &str,
     log: &LogMeta,
 ) -> Result<(), ViewError> {
+    let epoch = log.writer_epoch.filter(|_| !retention::lock::is_token_past(session, name, log));
     let group = &mut session.group;
-    group.epoch_floor = group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
+    group.epoch_floor = group.epoch_floor.max(epoch.map_or(0, |e| e.0));
     group.logs = group.logs.checked_sub(1).ok_or_else(|| {
         ViewError::corrupt("the group's row", "it counts fewer logs than there are")
     })?;

@@ -323,6 +323,7 @@ impl Replicated for MirrorLogs {
 
     fn permission(&self) -> Permission<'_> {
         Permission::all(self.logs.iter().map(|log| (Action::Replicate, Some(log.name.as_str()))))
+            .selected_by_a_link()
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {

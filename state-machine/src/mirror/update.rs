@@ -64,8 +64,7 @@ pub(super) fn apply<V: View>(
     }
     // Copies keep their owners, and are never refused for lack of quota.
     if let Some(name) = context.principal
-        && let Some(principal) = session.principal(name)?
-        && principal.quotas.stored_bytes.is_some()
+        && !session.storage_quotas(name)?.is_empty()
     {
         return refuse("a principal with a limit on stored bytes can't run a mirror");
     }

@@ -7,7 +7,7 @@ use crate::{
     clock::Stamp,
     cursor,
     keys::{self, BatchKey},
-    retention::{AT_ONCE, Retained, Retention, Slack},
+    retention::{AT_ONCE, Retained, Retention, Slack, lock},
     types::{Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
@@ -70,6 +70,7 @@ pub(crate) fn cursor_changed<V: View>(
     name: &str,
     position: Option<Offset>,
 ) -> Result<(), ViewError> {
+    lock::note_use(session, name)?;
     let may_trim = |log: &&LogMeta| {
         log.trims_acknowledged()
             && log.mirroring.copy.is_none()
@@ -83,7 +84,7 @@ pub(crate) fn cursor_changed<V: View>(
     Ok(())
 }
 
-/// Gives a log limits, or takes them away. The caller stores the log.
+/// Gives a log limits, or takes them away. A lock then has its default. The caller stores the log.
 pub(crate) fn apply_to<V: View>(
     session: &mut Session<'_, V>,
     name: &str,
@@ -92,6 +93,7 @@ pub(crate) fn apply_to<V: View>(
 ) -> Result<(), ViewError> {
     unschedule(session, log);
     let since = session.now();
+    let retention = retention.or_else(|| lock::default_for(session, name, log));
     log.retained = retention.map(|retention| Retained { retention, since, due: None });
     let oldest = (log.records() > 0).then(|| session.batch(name, log, log.start_offset));
     // New limits trim what their dry run has shown.

@@ -3,6 +3,7 @@
 use super::{
     Retention, Slack,
     apply::{apply_to, decide, due, schedule, set_due},
+    lock,
 };
 use crate::{
     access::{Action, Permission},
@@ -74,7 +75,7 @@ impl Replicated for SetRetention {
         let name = self.name.as_str();
         let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
         if log.retained.map(|retained| retained.retention) != self.retention {
-            let had_retention = log.retained.is_some();
+            let had_retention = lock::has_chosen_retention(session, name, &log);
             apply_to(session, name, &mut log, self.retention)?;
             if !had_retention {
                 archive::standing::hold_existing_log(session, &self.name, &log)?;
@@ -141,6 +142,7 @@ impl Replicated for Retain {
             true => session.wall,
             false => session.now(),
         };
+        lock::extend_use(session, name, &mut log)?;
         let idle = || due(session, &log, None, Slack::None);
         if log.records() == 0 && idle().is_some_and(|due| due <= now) {
             let delete = DeleteLog { name: self.name.clone(), incarnation: Some(shown) };

@@ -5,6 +5,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod commands;
+pub mod lock;
 pub mod savings;
 
 use crate::{
@@ -59,7 +60,7 @@ pub struct Full {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retained {
     pub retention: Retention,
-    /// When they were set.
+    /// When they were set. In a lock, until when it was in use.
     pub since: TimestampMs,
     /// When the log has to be checked next: its key in the table of due logs. `None`: not before
     /// something is appended.

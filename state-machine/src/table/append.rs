@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{Row, Table, compaction, head::RowHead, store};
 use crate::{
+    access::decided::Limits,
     apply::Session,
     batch::{self, Body},
     codec::{Input, Malformed, Output, list, owned, put_option, put_sized, put_varint, sized},
@@ -206,6 +207,7 @@ pub(crate) fn check<V: View>(
     session: &Session<'_, V>,
     log: &LogMeta,
     part: &PartView<'_>,
+    limits: Limits,
 ) -> Result<Result<Changes, Refused>, ViewError> {
     let name = || owned(part.log);
     if log.table.is_some() && part.header.packed.is_some() {
@@ -228,6 +230,11 @@ pub(crate) fn check<V: View>(
     };
     assert!(!table.incomplete, "only a read-only copy is incomplete");
     let Body::Plain(batch) = part.body() else { unreachable!("a packed batch was refused above") };
+    if limits == Limits::Waived && table.limits.cleanup.is_some() {
+        // The topic may have become compacted after these records were staged. They are treated like its older ones.
+        let rows = compaction::backlog::rows_of(&batch, log.next_offset, TimestampMs(0));
+        return Changes::of(session, (log.incarnation, table), rows).map(Ok);
+    }
     let rows = last_records(&batch, (log.next_offset, part.header.count));
     // A compare-and-set writes the key that it compares, and looks it up only once.
     let mut compared = BTreeMap::new();
@@ -256,6 +263,9 @@ pub(crate) fn check<V: View>(
             return Ok(Err(Refused::BadKey { log: name(), record, key_bytes }));
         }
     };
+    if limits == Limits::Waived {
+        return Ok(Ok(changes));
+    }
     let (keys, bytes) = changes.totals(table);
     // Retention bounds a topic that deletes, as it bounds a log.
     let max_keys = if table.deletes() { u64::MAX } else { MAX_TABLE_KEYS };

@@ -196,14 +196,15 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
         Action::Read => {
             let name = CursorName::new("kafka:g").expect("a valid name");
             let id = CursorId { log, incarnation, name };
-            CommitCursor { id, offset: Offset(0), epoch: 0, state: Bytes::new() }.into()
+            CommitCursor { id, offset: Offset(0), epoch: 0, state: Bytes::new(), decided: None }
+                .into()
         }
         other => unreachable!("no command needs {other} on a log"),
     }
 }
 
 fn rules(level: FormatLevel) -> impl Strategy<Value = Rules> {
-    let later = [Action::View, Action::Replicate, Action::Delegate];
+    let later = [Action::View, Action::Replicate, Action::Delegate, Action::Own];
     let exists = |action: &Action| level == FormatLevel::HIGHEST || !later.contains(action);
     let all: Vec<Action> = Action::ALL.iter().copied().filter(exists).collect();
     let rule = (subsequence(all, 1..4), select(&PATTERNS[..])).prop_map(|(actions, logs)| {

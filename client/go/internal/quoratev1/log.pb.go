@@ -2301,7 +2301,9 @@ type LogInfo struct {
 	Lineage []*Ancestor `protobuf:"bytes,20,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// Present in a topic's partition that has got compressed batches from Kafka's producers: the size of the stored
 	// batches as they were sent. Retention and holds then limit this size instead of `stored_bytes`.
-	SentBytes     *uint64 `protobuf:"varint,21,opt,name=sent_bytes,json=sentBytes,proto3,oneof" json:"sent_bytes,omitempty"`
+	SentBytes *uint64 `protobuf:"varint,21,opt,name=sent_bytes,json=sentBytes,proto3,oneof" json:"sent_bytes,omitempty"`
+	// Only in the answer to DescribeLog, and only if the log counts in a storage quota.
+	Quota         *StorageQuota `protobuf:"bytes,22,opt,name=quota,proto3" json:"quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2483,6 +2485,67 @@ func (x *LogInfo) GetSentBytes() uint64 {
 	return 0
 }
 
+func (x *LogInfo) GetQuota() *StorageQuota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+type StorageQuota struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The principal that has created the log.
+	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	// What may still be appended to all of its logs together.
+	LeftBytes     uint64 `protobuf:"varint,2,opt,name=left_bytes,json=leftBytes,proto3" json:"left_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StorageQuota) Reset() {
+	*x = StorageQuota{}
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StorageQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StorageQuota) ProtoMessage() {}
+
+func (x *StorageQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StorageQuota.ProtoReflect.Descriptor instead.
+func (*StorageQuota) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *StorageQuota) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *StorageQuota) GetLeftBytes() uint64 {
+	if x != nil {
+		return x.LeftBytes
+	}
+	return 0
+}
+
 // An earlier incarnation of a log.
 type Ancestor struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -2497,7 +2560,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2572,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2585,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Ancestor) GetIncarnation() uint64 {
@@ -2560,7 +2623,7 @@ type Attributes struct {
 
 func (x *Attributes) Reset() {
 	*x = Attributes{}
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2572,7 +2635,7 @@ func (x *Attributes) String() string {
 func (*Attributes) ProtoMessage() {}
 
 func (x *Attributes) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2585,7 +2648,7 @@ func (x *Attributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attributes.ProtoReflect.Descriptor instead.
 func (*Attributes) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Attributes) GetEntries() []*Attribute {
@@ -2612,7 +2675,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2624,7 +2687,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2637,7 +2700,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Attribute) GetName() string {
@@ -2679,7 +2742,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2754,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2767,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Retention) GetMaxAgeMs() uint64 {
@@ -2761,7 +2824,7 @@ type ReadLevel struct {
 
 func (x *ReadLevel) Reset() {
 	*x = ReadLevel{}
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2836,7 @@ func (x *ReadLevel) String() string {
 func (*ReadLevel) ProtoMessage() {}
 
 func (x *ReadLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2849,7 @@ func (x *ReadLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLevel.ProtoReflect.Descriptor instead.
 func (*ReadLevel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReadLevel) GetLevel() Level {
@@ -2823,7 +2886,7 @@ type CreateLogRequest struct {
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +2898,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +2911,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -2907,7 +2970,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2919,7 +2982,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2932,7 +2995,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CreateLogResponse) GetLog() *LogInfo {
@@ -2973,7 +3036,7 @@ type DescribeLogRequest struct {
 
 func (x *DescribeLogRequest) Reset() {
 	*x = DescribeLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2985,7 +3048,7 @@ func (x *DescribeLogRequest) String() string {
 func (*DescribeLogRequest) ProtoMessage() {}
 
 func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2998,7 +3061,7 @@ func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DescribeLogRequest) GetName() string {
@@ -3025,7 +3088,7 @@ type DescribeLogResponse struct {
 
 func (x *DescribeLogResponse) Reset() {
 	*x = DescribeLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3100,7 @@ func (x *DescribeLogResponse) String() string {
 func (*DescribeLogResponse) ProtoMessage() {}
 
 func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3113,7 @@ func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DescribeLogResponse) GetLog() *LogInfo {
@@ -3091,7 +3154,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3103,7 +3166,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3116,7 +3179,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -3189,7 +3252,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3201,7 +3264,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3214,7 +3277,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListLogsResponse) GetLogs() []*LogInfo {
@@ -3279,7 +3342,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3354,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3367,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TrimLogRequest) GetName() string {
@@ -3341,7 +3404,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3353,7 +3416,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3366,7 +3429,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TrimLogResponse) GetStartOffset() uint64 {
@@ -3401,7 +3464,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3413,7 +3476,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3426,7 +3489,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteLogRequest) GetName() string {
@@ -3454,7 +3517,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3529,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3542,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteLogResponse) GetPosition() []byte {
@@ -3510,7 +3573,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3585,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3598,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FenceRequest) GetLog() string {
@@ -3575,7 +3638,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3587,7 +3650,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3600,7 +3663,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FenceResponse) GetWriterEpoch() uint64 {
@@ -3651,7 +3714,7 @@ type EndProducerRequest struct {
 
 func (x *EndProducerRequest) Reset() {
 	*x = EndProducerRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3726,7 @@ func (x *EndProducerRequest) String() string {
 func (*EndProducerRequest) ProtoMessage() {}
 
 func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3739,7 @@ func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerRequest.ProtoReflect.Descriptor instead.
 func (*EndProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EndProducerRequest) GetLog() string {
@@ -3713,7 +3776,7 @@ type EndProducerResponse struct {
 
 func (x *EndProducerResponse) Reset() {
 	*x = EndProducerResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +3788,7 @@ func (x *EndProducerResponse) String() string {
 func (*EndProducerResponse) ProtoMessage() {}
 
 func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3801,7 @@ func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerResponse.ProtoReflect.Descriptor instead.
 func (*EndProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EndProducerResponse) GetKnown() bool {
@@ -3776,7 +3839,7 @@ type SetReadLevelRequest struct {
 
 func (x *SetReadLevelRequest) Reset() {
 	*x = SetReadLevelRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3788,7 +3851,7 @@ func (x *SetReadLevelRequest) String() string {
 func (*SetReadLevelRequest) ProtoMessage() {}
 
 func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3801,7 +3864,7 @@ func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetReadLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetReadLevelRequest) GetName() string {
@@ -3837,7 +3900,7 @@ type SetReadLevelResponse struct {
 
 func (x *SetReadLevelResponse) Reset() {
 	*x = SetReadLevelResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +3912,7 @@ func (x *SetReadLevelResponse) String() string {
 func (*SetReadLevelResponse) ProtoMessage() {}
 
 func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +3925,7 @@ func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetReadLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetReadLevelResponse) GetLog() *LogInfo {
@@ -3902,7 +3965,7 @@ type SetAttributesRequest struct {
 
 func (x *SetAttributesRequest) Reset() {
 	*x = SetAttributesRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3914,7 +3977,7 @@ func (x *SetAttributesRequest) String() string {
 func (*SetAttributesRequest) ProtoMessage() {}
 
 func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3927,7 +3990,7 @@ func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesRequest.ProtoReflect.Descriptor instead.
 func (*SetAttributesRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetAttributesRequest) GetName() string {
@@ -3970,7 +4033,7 @@ type SetAttributesResponse struct {
 
 func (x *SetAttributesResponse) Reset() {
 	*x = SetAttributesResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4045,7 @@ func (x *SetAttributesResponse) String() string {
 func (*SetAttributesResponse) ProtoMessage() {}
 
 func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4058,7 @@ func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesResponse.ProtoReflect.Descriptor instead.
 func (*SetAttributesResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetAttributesResponse) GetLog() *LogInfo {
@@ -4034,7 +4097,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4046,7 +4109,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4059,7 +4122,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetRetentionRequest) GetName() string {
@@ -4105,7 +4168,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4117,7 +4180,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4130,7 +4193,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetRetentionResponse) GetLog() *LogInfo {
@@ -4176,7 +4239,7 @@ type CursorPlace struct {
 
 func (x *CursorPlace) Reset() {
 	*x = CursorPlace{}
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4188,7 +4251,7 @@ func (x *CursorPlace) String() string {
 func (*CursorPlace) ProtoMessage() {}
 
 func (x *CursorPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4201,7 +4264,7 @@ func (x *CursorPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorPlace.ProtoReflect.Descriptor instead.
 func (*CursorPlace) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CursorPlace) GetPlace() isCursorPlace_Place {
@@ -4273,7 +4336,7 @@ type NewCursor struct {
 
 func (x *NewCursor) Reset() {
 	*x = NewCursor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4348,7 @@ func (x *NewCursor) String() string {
 func (*NewCursor) ProtoMessage() {}
 
 func (x *NewCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4361,7 @@ func (x *NewCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewCursor.ProtoReflect.Descriptor instead.
 func (*NewCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NewCursor) GetMode() CursorMode {
@@ -4342,7 +4405,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4354,7 +4417,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4430,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClaimRequest) GetLog() string {
@@ -4461,7 +4524,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4473,7 +4536,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4486,7 +4549,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ClaimResponse) GetClaim() uint64 {
@@ -4572,7 +4635,7 @@ type HandedSpan struct {
 
 func (x *HandedSpan) Reset() {
 	*x = HandedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4584,7 +4647,7 @@ func (x *HandedSpan) String() string {
 func (*HandedSpan) ProtoMessage() {}
 
 func (x *HandedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4597,7 +4660,7 @@ func (x *HandedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedSpan.ProtoReflect.Descriptor instead.
 func (*HandedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HandedSpan) GetFromOffset() uint64 {
@@ -4633,7 +4696,7 @@ type MissedSpan struct {
 
 func (x *MissedSpan) Reset() {
 	*x = MissedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4645,7 +4708,7 @@ func (x *MissedSpan) String() string {
 func (*MissedSpan) ProtoMessage() {}
 
 func (x *MissedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4658,7 +4721,7 @@ func (x *MissedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedSpan.ProtoReflect.Descriptor instead.
 func (*MissedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MissedSpan) GetFromOffset() uint64 {
@@ -4693,7 +4756,7 @@ type OffsetSpan struct {
 
 func (x *OffsetSpan) Reset() {
 	*x = OffsetSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4705,7 +4768,7 @@ func (x *OffsetSpan) String() string {
 func (*OffsetSpan) ProtoMessage() {}
 
 func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4718,7 +4781,7 @@ func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetSpan.ProtoReflect.Descriptor instead.
 func (*OffsetSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *OffsetSpan) GetFromOffset() uint64 {
@@ -4769,7 +4832,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +4844,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +4857,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Acknowledgement) GetLog() string {
@@ -4890,7 +4953,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4902,7 +4965,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4915,7 +4978,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AcknowledgeRequest) GetAcknowledgement() *Acknowledgement {
@@ -4938,7 +5001,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +5013,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +5026,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AcknowledgeResponse) GetCursorOffset() uint64 {
@@ -5003,7 +5066,7 @@ type DescribeCursorsRequest struct {
 
 func (x *DescribeCursorsRequest) Reset() {
 	*x = DescribeCursorsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5078,7 @@ func (x *DescribeCursorsRequest) String() string {
 func (*DescribeCursorsRequest) ProtoMessage() {}
 
 func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5091,7 @@ func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DescribeCursorsRequest) GetLog() string {
@@ -5079,7 +5142,7 @@ type DescribeCursorsResponse struct {
 
 func (x *DescribeCursorsResponse) Reset() {
 	*x = DescribeCursorsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5091,7 +5154,7 @@ func (x *DescribeCursorsResponse) String() string {
 func (*DescribeCursorsResponse) ProtoMessage() {}
 
 func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5104,7 +5167,7 @@ func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DescribeCursorsResponse) GetCursors() []*CursorInfo {
@@ -5159,7 +5222,7 @@ type CursorInfo struct {
 
 func (x *CursorInfo) Reset() {
 	*x = CursorInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5234,7 @@ func (x *CursorInfo) String() string {
 func (*CursorInfo) ProtoMessage() {}
 
 func (x *CursorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5247,7 @@ func (x *CursorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorInfo.ProtoReflect.Descriptor instead.
 func (*CursorInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CursorInfo) GetName() string {
@@ -5290,7 +5353,7 @@ type CursorCommit struct {
 
 func (x *CursorCommit) Reset() {
 	*x = CursorCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +5365,7 @@ func (x *CursorCommit) String() string {
 func (*CursorCommit) ProtoMessage() {}
 
 func (x *CursorCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +5378,7 @@ func (x *CursorCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorCommit.ProtoReflect.Descriptor instead.
 func (*CursorCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CursorCommit) GetOffset() uint64 {
@@ -5351,7 +5414,7 @@ type AssignPartitionRequest struct {
 
 func (x *AssignPartitionRequest) Reset() {
 	*x = AssignPartitionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5363,7 +5426,7 @@ func (x *AssignPartitionRequest) String() string {
 func (*AssignPartitionRequest) ProtoMessage() {}
 
 func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5376,7 +5439,7 @@ func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionRequest.ProtoReflect.Descriptor instead.
 func (*AssignPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AssignPartitionRequest) GetLog() string {
@@ -5433,7 +5496,7 @@ type AssignPartitionResponse struct {
 
 func (x *AssignPartitionResponse) Reset() {
 	*x = AssignPartitionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5445,7 +5508,7 @@ func (x *AssignPartitionResponse) String() string {
 func (*AssignPartitionResponse) ProtoMessage() {}
 
 func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5458,7 +5521,7 @@ func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionResponse.ProtoReflect.Descriptor instead.
 func (*AssignPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AssignPartitionResponse) GetAssigned() bool {
@@ -5482,14 +5545,17 @@ type CommitCursorRequest struct {
 	Incarnation *uint64                `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	Commit      *CursorCommit          `protobuf:"bytes,4,opt,name=commit,proto3" json:"commit,omitempty"`
 	// Replaces CursorInfo.state. At most 4 KiB.
-	State         []byte `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
+	State []byte `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
+	// Set by a Kafka gateway for the offset of a transaction whose commit is decided. If the caller has `delegate`, the
+	// commit then needs no other permission, and is refused only in favour of a later one. Ignored below format level 15.
+	Decided       *DecidedCommit `protobuf:"bytes,6,opt,name=decided,proto3" json:"decided,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitCursorRequest) Reset() {
 	*x = CommitCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5501,7 +5567,7 @@ func (x *CommitCursorRequest) String() string {
 func (*CommitCursorRequest) ProtoMessage() {}
 
 func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5514,7 +5580,7 @@ func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
 func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CommitCursorRequest) GetLog() string {
@@ -5552,6 +5618,58 @@ func (x *CommitCursorRequest) GetState() []byte {
 	return nil
 }
 
+func (x *CommitCursorRequest) GetDecided() *DecidedCommit {
+	if x != nil {
+		return x.Decided
+	}
+	return nil
+}
+
+type DecidedCommit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A higher epoch of the cursor that this commit replaces, because no coordinator has given it.
+	ReplacesEpoch *uint64 `protobuf:"varint,1,opt,name=replaces_epoch,json=replacesEpoch,proto3,oneof" json:"replaces_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecidedCommit) Reset() {
+	*x = DecidedCommit{}
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecidedCommit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecidedCommit) ProtoMessage() {}
+
+func (x *DecidedCommit) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecidedCommit.ProtoReflect.Descriptor instead.
+func (*DecidedCommit) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *DecidedCommit) GetReplacesEpoch() uint64 {
+	if x != nil && x.ReplacesEpoch != nil {
+		return *x.ReplacesEpoch
+	}
+	return 0
+}
+
 type CommitCursorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Position token, as in AppendResponse.
@@ -5563,7 +5681,7 @@ type CommitCursorResponse struct {
 
 func (x *CommitCursorResponse) Reset() {
 	*x = CommitCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5575,7 +5693,7 @@ func (x *CommitCursorResponse) String() string {
 func (*CommitCursorResponse) ProtoMessage() {}
 
 func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5588,7 +5706,7 @@ func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
 func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CommitCursorResponse) GetPosition() []byte {
@@ -5617,7 +5735,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5629,7 +5747,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5642,7 +5760,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -5680,7 +5798,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5692,7 +5810,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5705,7 +5823,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -5739,7 +5857,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5751,7 +5869,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5764,7 +5882,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -5821,7 +5939,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5833,7 +5951,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5846,7 +5964,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -5881,7 +5999,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5893,7 +6011,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5906,7 +6024,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -5943,7 +6061,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5955,7 +6073,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5968,7 +6086,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -6012,7 +6130,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6142,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6155,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -6087,7 +6205,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6099,7 +6217,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6112,7 +6230,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -6144,7 +6262,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6156,7 +6274,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6169,7 +6287,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -6256,7 +6374,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6268,7 +6386,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6281,7 +6399,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -6454,7 +6572,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6466,7 +6584,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6479,7 +6597,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -6580,7 +6698,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6592,7 +6710,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6605,7 +6723,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -6673,7 +6791,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6803,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6816,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -6725,7 +6843,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6737,7 +6855,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6750,7 +6868,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -6809,7 +6927,7 @@ type SmallCall struct {
 
 func (x *SmallCall) Reset() {
 	*x = SmallCall{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6821,7 +6939,7 @@ func (x *SmallCall) String() string {
 func (*SmallCall) ProtoMessage() {}
 
 func (x *SmallCall) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6834,7 +6952,7 @@ func (x *SmallCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallCall.ProtoReflect.Descriptor instead.
 func (*SmallCall) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SmallCall) GetRequest() isSmallCall_Request {
@@ -6971,7 +7089,7 @@ type SmallAnswer struct {
 
 func (x *SmallAnswer) Reset() {
 	*x = SmallAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6983,7 +7101,7 @@ func (x *SmallAnswer) String() string {
 func (*SmallAnswer) ProtoMessage() {}
 
 func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6996,7 +7114,7 @@ func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallAnswer.ProtoReflect.Descriptor instead.
 func (*SmallAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SmallAnswer) GetResponse() isSmallAnswer_Response {
@@ -7124,7 +7242,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7136,7 +7254,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7149,7 +7267,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -7177,7 +7295,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7189,7 +7307,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7202,7 +7320,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -7328,7 +7446,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7340,7 +7458,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7353,7 +7471,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -7433,7 +7551,7 @@ type TailManyRequest struct {
 
 func (x *TailManyRequest) Reset() {
 	*x = TailManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7445,7 +7563,7 @@ func (x *TailManyRequest) String() string {
 func (*TailManyRequest) ProtoMessage() {}
 
 func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7458,7 +7576,7 @@ func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyRequest.ProtoReflect.Descriptor instead.
 func (*TailManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TailManyRequest) GetOpen() []*TaggedTail {
@@ -7493,7 +7611,7 @@ type TaggedTail struct {
 
 func (x *TaggedTail) Reset() {
 	*x = TaggedTail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7505,7 +7623,7 @@ func (x *TaggedTail) String() string {
 func (*TaggedTail) ProtoMessage() {}
 
 func (x *TaggedTail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7518,7 +7636,7 @@ func (x *TaggedTail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedTail.ProtoReflect.Descriptor instead.
 func (*TaggedTail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TaggedTail) GetTag() uint64 {
@@ -7548,7 +7666,7 @@ type TailCredit struct {
 
 func (x *TailCredit) Reset() {
 	*x = TailCredit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7560,7 +7678,7 @@ func (x *TailCredit) String() string {
 func (*TailCredit) ProtoMessage() {}
 
 func (x *TailCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7573,7 +7691,7 @@ func (x *TailCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
 func (*TailCredit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *TailCredit) GetTag() uint64 {
@@ -7600,7 +7718,7 @@ type TailManyResponse struct {
 
 func (x *TailManyResponse) Reset() {
 	*x = TailManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7612,7 +7730,7 @@ func (x *TailManyResponse) String() string {
 func (*TailManyResponse) ProtoMessage() {}
 
 func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7625,7 +7743,7 @@ func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyResponse.ProtoReflect.Descriptor instead.
 func (*TailManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TailManyResponse) GetAnswers() []*TailAnswer {
@@ -7653,7 +7771,7 @@ type TailAnswer struct {
 
 func (x *TailAnswer) Reset() {
 	*x = TailAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7665,7 +7783,7 @@ func (x *TailAnswer) String() string {
 func (*TailAnswer) ProtoMessage() {}
 
 func (x *TailAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7678,7 +7796,7 @@ func (x *TailAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailAnswer.ProtoReflect.Descriptor instead.
 func (*TailAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TailAnswer) GetTag() uint64 {
@@ -7784,7 +7902,7 @@ type GroupProof struct {
 
 func (x *GroupProof) Reset() {
 	*x = GroupProof{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7796,7 +7914,7 @@ func (x *GroupProof) String() string {
 func (*GroupProof) ProtoMessage() {}
 
 func (x *GroupProof) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7809,7 +7927,7 @@ func (x *GroupProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupProof.ProtoReflect.Descriptor instead.
 func (*GroupProof) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GroupProof) GetGroup() uint32 {
@@ -7855,7 +7973,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7867,7 +7985,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7880,7 +7998,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -7955,7 +8073,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7967,7 +8085,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7980,7 +8098,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -8072,7 +8190,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8084,7 +8202,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8097,7 +8215,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -8139,7 +8257,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8151,7 +8269,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8164,7 +8282,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -8209,7 +8327,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8221,7 +8339,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8234,7 +8352,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -8277,7 +8395,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8289,7 +8407,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8302,7 +8420,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -8342,7 +8460,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8354,7 +8472,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8367,7 +8485,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -8431,7 +8549,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8443,7 +8561,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8456,7 +8574,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -8487,7 +8605,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8499,7 +8617,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8512,7 +8630,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -8554,7 +8672,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8566,7 +8684,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8579,7 +8697,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -8629,7 +8747,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8641,7 +8759,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8654,7 +8772,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -8755,7 +8873,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8767,7 +8885,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8780,7 +8898,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -8825,7 +8943,7 @@ type RowBatch struct {
 
 func (x *RowBatch) Reset() {
 	*x = RowBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8837,7 +8955,7 @@ func (x *RowBatch) String() string {
 func (*RowBatch) ProtoMessage() {}
 
 func (x *RowBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8850,7 +8968,7 @@ func (x *RowBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowBatch.ProtoReflect.Descriptor instead.
 func (*RowBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RowBatch) GetRecords() []byte {
@@ -8893,7 +9011,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8905,7 +9023,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8918,7 +9036,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -8988,7 +9106,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9000,7 +9118,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9013,7 +9131,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -9076,7 +9194,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9088,7 +9206,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9101,7 +9219,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -9151,7 +9269,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9163,7 +9281,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9176,7 +9294,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -9249,7 +9367,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9261,7 +9379,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9274,7 +9392,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -9545,7 +9663,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12!\n" +
-	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xaf\x06\n" +
+	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xdf\x06\n" +
 	"\aLogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12 \n" +
@@ -9574,9 +9692,14 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"attributes\x12.\n" +
 	"\alineage\x18\x14 \x03(\v2\x14.quorate.v1.AncestorR\alineage\x12\"\n" +
 	"\n" +
-	"sent_bytes\x18\x15 \x01(\x04H\x01R\tsentBytes\x88\x01\x01B\x0f\n" +
+	"sent_bytes\x18\x15 \x01(\x04H\x01R\tsentBytes\x88\x01\x01\x12.\n" +
+	"\x05quota\x18\x16 \x01(\v2\x18.quorate.v1.StorageQuotaR\x05quotaB\x0f\n" +
 	"\r_writer_epochB\r\n" +
-	"\v_sent_bytes\"n\n" +
+	"\v_sent_bytes\"C\n" +
+	"\fStorageQuota\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1d\n" +
+	"\n" +
+	"left_bytes\x18\x02 \x01(\x04R\tleftBytes\"n\n" +
 	"\bAncestor\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -9842,14 +9965,18 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05leave\x18\x06 \x01(\bR\x05leave\"O\n" +
 	"\x17AssignPartitionResponse\x12\x1a\n" +
 	"\bassigned\x18\x01 \x01(\bR\bassigned\x12\x18\n" +
-	"\aworkers\x18\x02 \x01(\rR\aworkers\"\xbe\x01\n" +
+	"\aworkers\x18\x02 \x01(\rR\aworkers\"\xf3\x01\n" +
 	"\x13CommitCursorRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x120\n" +
 	"\x06commit\x18\x04 \x01(\v2\x18.quorate.v1.CursorCommitR\x06commit\x12\x14\n" +
-	"\x05state\x18\x05 \x01(\fR\x05stateB\x0e\n" +
-	"\f_incarnation\"[\n" +
+	"\x05state\x18\x05 \x01(\fR\x05state\x123\n" +
+	"\adecided\x18\x06 \x01(\v2\x19.quorate.v1.DecidedCommitR\adecidedB\x0e\n" +
+	"\f_incarnation\"N\n" +
+	"\rDecidedCommit\x12*\n" +
+	"\x0ereplaces_epoch\x18\x01 \x01(\x04H\x00R\rreplacesEpoch\x88\x01\x01B\x11\n" +
+	"\x0f_replaces_epoch\"[\n" +
 	"\x14CommitCursorResponse\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\x02 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"_\n" +
@@ -10357,7 +10484,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
 	(Ack)(0),                        // 1: quorate.v1.Ack
@@ -10391,92 +10518,94 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*AppendMultiResponse)(nil),     // 29: quorate.v1.AppendMultiResponse
 	(*Stamp)(nil),                   // 30: quorate.v1.Stamp
 	(*LogInfo)(nil),                 // 31: quorate.v1.LogInfo
-	(*Ancestor)(nil),                // 32: quorate.v1.Ancestor
-	(*Attributes)(nil),              // 33: quorate.v1.Attributes
-	(*Attribute)(nil),               // 34: quorate.v1.Attribute
-	(*Retention)(nil),               // 35: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 36: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 37: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 38: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 39: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 40: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 41: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 42: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 43: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 44: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 45: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 46: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 47: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 48: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 49: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 50: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 51: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 52: quorate.v1.SetReadLevelResponse
-	(*SetAttributesRequest)(nil),    // 53: quorate.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),   // 54: quorate.v1.SetAttributesResponse
-	(*SetRetentionRequest)(nil),     // 55: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 56: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 57: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 58: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 59: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 60: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 61: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 62: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 63: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 64: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 65: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 66: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 67: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 68: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 69: quorate.v1.CursorInfo
-	(*CursorCommit)(nil),            // 70: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 71: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 72: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 73: quorate.v1.CommitCursorRequest
-	(*CommitCursorResponse)(nil),    // 74: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 75: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 76: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 77: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 78: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 79: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 80: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 81: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 82: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 83: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 84: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 85: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 86: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 87: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 88: quorate.v1.TaggedRead
-	(*SmallCall)(nil),               // 89: quorate.v1.SmallCall
-	(*SmallAnswer)(nil),             // 90: quorate.v1.SmallAnswer
-	(*ReadManyResponse)(nil),        // 91: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 92: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 93: quorate.v1.TailRequest
-	(*TailManyRequest)(nil),         // 94: quorate.v1.TailManyRequest
-	(*TaggedTail)(nil),              // 95: quorate.v1.TaggedTail
-	(*TailCredit)(nil),              // 96: quorate.v1.TailCredit
-	(*TailManyResponse)(nil),        // 97: quorate.v1.TailManyResponse
-	(*TailAnswer)(nil),              // 98: quorate.v1.TailAnswer
-	(*GroupProof)(nil),              // 99: quorate.v1.GroupProof
-	(*ReadResponse)(nil),            // 100: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 101: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 102: quorate.v1.Row
-	(*TableLimits)(nil),             // 103: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 104: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 105: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 106: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 107: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 108: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 109: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 110: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 111: quorate.v1.ScanTableResponse
-	(*RowBatch)(nil),                // 112: quorate.v1.RowBatch
-	(*DeleteRowsRequest)(nil),       // 113: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 114: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 115: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 116: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 117: quorate.v1.ErrorDetail
+	(*StorageQuota)(nil),            // 32: quorate.v1.StorageQuota
+	(*Ancestor)(nil),                // 33: quorate.v1.Ancestor
+	(*Attributes)(nil),              // 34: quorate.v1.Attributes
+	(*Attribute)(nil),               // 35: quorate.v1.Attribute
+	(*Retention)(nil),               // 36: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 37: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 38: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 39: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 40: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 41: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 42: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 43: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 44: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 45: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 46: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 47: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 48: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 49: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 50: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 51: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 52: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 53: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 54: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 55: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 56: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 57: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 58: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 59: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 60: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 61: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 62: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 63: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 64: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 65: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 66: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 67: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 68: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 69: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 70: quorate.v1.CursorInfo
+	(*CursorCommit)(nil),            // 71: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 72: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 73: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 74: quorate.v1.CommitCursorRequest
+	(*DecidedCommit)(nil),           // 75: quorate.v1.DecidedCommit
+	(*CommitCursorResponse)(nil),    // 76: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 77: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 78: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 79: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 80: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 81: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 82: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 83: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 84: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 85: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 86: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 87: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 88: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 89: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 90: quorate.v1.TaggedRead
+	(*SmallCall)(nil),               // 91: quorate.v1.SmallCall
+	(*SmallAnswer)(nil),             // 92: quorate.v1.SmallAnswer
+	(*ReadManyResponse)(nil),        // 93: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 94: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 95: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 96: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 97: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 98: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 99: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 100: quorate.v1.TailAnswer
+	(*GroupProof)(nil),              // 101: quorate.v1.GroupProof
+	(*ReadResponse)(nil),            // 102: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 103: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 104: quorate.v1.Row
+	(*TableLimits)(nil),             // 105: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 106: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 107: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 108: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 109: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 110: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 111: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 112: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 113: quorate.v1.ScanTableResponse
+	(*RowBatch)(nil),                // 114: quorate.v1.RowBatch
+	(*DeleteRowsRequest)(nil),       // 115: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 116: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 117: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 118: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 119: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	15,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -10494,208 +10623,210 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	23,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	24,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	117, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	119, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	22,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	64,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	65,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
 	25,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
 	30,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	36,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	35,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	106, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	33,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
-	32,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
-	34,  // 26: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
-	2,   // 27: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
-	4,   // 28: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	36,  // 29: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	35,  // 30: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	103, // 31: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	33,  // 32: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
-	31,  // 33: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 34: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	81,  // 35: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	31,  // 36: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	84,  // 37: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	81,  // 38: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	31,  // 39: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	84,  // 40: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	30,  // 41: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 42: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 43: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 44: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	36,  // 45: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	31,  // 46: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 47: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	33,  // 48: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
-	31,  // 49: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 50: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
-	35,  // 51: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	31,  // 52: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 53: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 54: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	57,  // 55: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	58,  // 56: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	61,  // 57: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	62,  // 58: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	30,  // 59: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	63,  // 60: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	63,  // 61: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	64,  // 62: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	30,  // 63: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	81,  // 64: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	69,  // 65: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	84,  // 66: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
-	3,   // 67: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	75,  // 68: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	76,  // 69: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	70,  // 70: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	70,  // 71: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	30,  // 72: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 73: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	57,  // 74: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	76,  // 75: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	69,  // 76: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	30,  // 77: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 78: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	4,   // 79: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	5,   // 80: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	82,  // 81: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	7,   // 82: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	6,   // 83: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	83,  // 84: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	36,  // 85: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	85,  // 86: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	81,  // 87: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	0,   // 88: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
-	88,  // 89: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	86,  // 90: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	108, // 91: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	89,  // 92: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
-	39,  // 93: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
-	67,  // 94: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
-	59,  // 95: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
-	65,  // 96: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
-	73,  // 97: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
-	79,  // 98: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
-	28,  // 99: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
-	40,  // 100: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
-	68,  // 101: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
-	60,  // 102: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
-	66,  // 103: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
-	74,  // 104: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
-	80,  // 105: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
-	29,  // 106: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
-	92,  // 107: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	100, // 108: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	117, // 109: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	8,   // 110: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	109, // 111: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	90,  // 112: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
-	85,  // 113: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	81,  // 114: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	107, // 115: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	0,   // 116: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
-	95,  // 117: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
-	96,  // 118: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
-	93,  // 119: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
-	98,  // 120: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
-	100, // 121: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	117, // 122: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
-	100, // 123: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
-	99,  // 124: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
-	84,  // 125: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	101, // 126: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	102, // 127: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	17,  // 128: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	21,  // 129: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
-	14,  // 130: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	104, // 131: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
-	9,   // 132: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	104, // 133: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	35,  // 134: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	103, // 135: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	81,  // 136: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	84,  // 137: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	102, // 138: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	81,  // 139: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	84,  // 140: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	102, // 141: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	112, // 142: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
-	1,   // 143: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	30,  // 144: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	103, // 145: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	105, // 146: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	31,  // 147: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 148: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	11,  // 149: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	10,  // 150: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	83,  // 151: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	30,  // 152: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	84,  // 153: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	13,  // 154: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	12,  // 155: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	37,  // 156: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	39,  // 157: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	41,  // 158: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	43,  // 159: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	45,  // 160: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	47,  // 161: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	51,  // 162: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	55,  // 163: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	53,  // 164: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	49,  // 165: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	23,  // 166: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	26,  // 167: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	28,  // 168: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	59,  // 169: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	65,  // 170: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	71,  // 171: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	67,  // 172: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	77,  // 173: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	73,  // 174: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	79,  // 175: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	86,  // 176: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	87,  // 177: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	93,  // 178: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	94,  // 179: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	108, // 180: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	110, // 181: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	115, // 182: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	113, // 183: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	38,  // 184: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	40,  // 185: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	42,  // 186: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	44,  // 187: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	46,  // 188: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	48,  // 189: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	52,  // 190: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	56,  // 191: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	54,  // 192: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	50,  // 193: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	24,  // 194: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	27,  // 195: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	29,  // 196: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	60,  // 197: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	66,  // 198: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	72,  // 199: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	68,  // 200: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	78,  // 201: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	74,  // 202: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	80,  // 203: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	100, // 204: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	91,  // 205: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	100, // 206: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	97,  // 207: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	109, // 208: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	111, // 209: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	116, // 210: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	114, // 211: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	184, // [184:212] is the sub-list for method output_type
-	156, // [156:184] is the sub-list for method input_type
-	156, // [156:156] is the sub-list for extension type_name
-	156, // [156:156] is the sub-list for extension extendee
-	0,   // [0:156] is the sub-list for field type_name
+	37,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	36,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	108, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	34,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	33,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
+	32,  // 26: quorate.v1.LogInfo.quota:type_name -> quorate.v1.StorageQuota
+	35,  // 27: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	2,   // 28: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
+	4,   // 29: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
+	37,  // 30: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	36,  // 31: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	105, // 32: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	34,  // 33: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	31,  // 34: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 35: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	83,  // 36: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	31,  // 37: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	86,  // 38: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	83,  // 39: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	31,  // 40: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	86,  // 41: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	30,  // 42: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 43: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 44: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 45: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	37,  // 46: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	31,  // 47: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 48: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	34,  // 49: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	31,  // 50: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 51: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	36,  // 52: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	31,  // 53: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 54: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 55: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
+	58,  // 56: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	59,  // 57: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	62,  // 58: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	63,  // 59: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	30,  // 60: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	64,  // 61: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	64,  // 62: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	65,  // 63: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	30,  // 64: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	83,  // 65: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	70,  // 66: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	86,  // 67: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	3,   // 68: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
+	77,  // 69: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	78,  // 70: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	71,  // 71: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	71,  // 72: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	75,  // 73: quorate.v1.CommitCursorRequest.decided:type_name -> quorate.v1.DecidedCommit
+	30,  // 74: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 75: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	58,  // 76: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	78,  // 77: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	70,  // 78: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	30,  // 79: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 80: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	4,   // 81: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	5,   // 82: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	84,  // 83: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	7,   // 84: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	6,   // 85: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	85,  // 86: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	37,  // 87: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	87,  // 88: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	83,  // 89: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	0,   // 90: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
+	90,  // 91: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	88,  // 92: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	110, // 93: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	91,  // 94: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
+	40,  // 95: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
+	68,  // 96: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
+	60,  // 97: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
+	66,  // 98: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
+	74,  // 99: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
+	81,  // 100: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
+	28,  // 101: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
+	41,  // 102: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
+	69,  // 103: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
+	61,  // 104: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
+	67,  // 105: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
+	76,  // 106: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
+	82,  // 107: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
+	29,  // 108: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
+	94,  // 109: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	102, // 110: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	119, // 111: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	8,   // 112: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	111, // 113: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	92,  // 114: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
+	87,  // 115: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	83,  // 116: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	109, // 117: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	0,   // 118: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
+	97,  // 119: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	98,  // 120: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	95,  // 121: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	100, // 122: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	102, // 123: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	119, // 124: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	102, // 125: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
+	101, // 126: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
+	86,  // 127: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	103, // 128: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	104, // 129: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	17,  // 130: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	21,  // 131: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	14,  // 132: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	106, // 133: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	9,   // 134: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	106, // 135: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	36,  // 136: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	105, // 137: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	83,  // 138: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	86,  // 139: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	104, // 140: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	83,  // 141: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	86,  // 142: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	104, // 143: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	114, // 144: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
+	1,   // 145: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	30,  // 146: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	105, // 147: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	107, // 148: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	31,  // 149: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 150: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	11,  // 151: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	10,  // 152: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	85,  // 153: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	30,  // 154: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	86,  // 155: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	13,  // 156: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	12,  // 157: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	38,  // 158: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	40,  // 159: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	42,  // 160: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	44,  // 161: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	46,  // 162: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	48,  // 163: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	52,  // 164: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	56,  // 165: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	54,  // 166: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	50,  // 167: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	23,  // 168: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	26,  // 169: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	28,  // 170: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	60,  // 171: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	66,  // 172: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	72,  // 173: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	68,  // 174: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	79,  // 175: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	74,  // 176: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	81,  // 177: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	88,  // 178: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	89,  // 179: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	95,  // 180: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	96,  // 181: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	110, // 182: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	112, // 183: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	117, // 184: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	115, // 185: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	39,  // 186: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	41,  // 187: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	43,  // 188: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	45,  // 189: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	47,  // 190: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	49,  // 191: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	53,  // 192: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	57,  // 193: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	55,  // 194: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	51,  // 195: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	24,  // 196: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	27,  // 197: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	29,  // 198: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	61,  // 199: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	67,  // 200: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	73,  // 201: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	69,  // 202: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	80,  // 203: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	76,  // 204: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	82,  // 205: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	102, // 206: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	93,  // 207: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	102, // 208: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	99,  // 209: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	111, // 210: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	113, // 211: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	118, // 212: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	116, // 213: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	186, // [186:214] is the sub-list for method output_type
+	158, // [158:186] is the sub-list for method input_type
+	158, // [158:158] is the sub-list for extension type_name
+	158, // [158:158] is the sub-list for extension extendee
+	0,   // [0:158] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -10712,39 +10843,40 @@ func file_quorate_v1_log_proto_init() {
 		(*AppendStreamResponse_Error)(nil),
 	}
 	file_quorate_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[21].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[35].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[39].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[43].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[40].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[42].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[44].OneofWrappers = []any{
 		(*CursorPlace_Offset)(nil),
 		(*CursorPlace_Oldest)(nil),
 		(*CursorPlace_End)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[46].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[47].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[50].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[55].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[62].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[51].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[56].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[60].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[61].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[71].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[73].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{
 		(*SmallCall_DescribeLog)(nil),
 		(*SmallCall_DescribeCursors)(nil),
 		(*SmallCall_Claim)(nil),
@@ -10753,7 +10885,7 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallCall_DeleteCursor)(nil),
 		(*SmallCall_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{
 		(*SmallAnswer_DescribeLog)(nil),
 		(*SmallAnswer_DescribeCursors)(nil),
 		(*SmallAnswer_Claim)(nil),
@@ -10762,31 +10894,31 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallAnswer_DeleteCursor)(nil),
 		(*SmallAnswer_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[80].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 		(*ReadAnswer_Call)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[79].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{
 		(*TailAnswer_Ok)(nil),
 		(*TailAnswer_Error)(nil),
 		(*TailAnswer_Quiet)(nil),
 		(*TailAnswer_Proof)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[85].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[87].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[88].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[89].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[94].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[92].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[96].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[99].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[100].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[98].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[101].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[102].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[103].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[105].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -10795,7 +10927,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   104,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,7 +38,7 @@ impl Replicated for MirrorTies {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Replicate, &self.log)
+        Permission::on_log(Action::Replicate, &self.log).selected_by_a_link()
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
