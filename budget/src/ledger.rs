@@ -6,7 +6,8 @@ use std::{
     task::Waker,
 };
 
-/// Identifies a waiting request. Earlier requests have lower tickets.
+/// A share's place in its tenant's queue. It keeps that place while it grows, so requests that arrive in parts are
+/// completed one after the other.
 pub(crate) type Ticket = u64;
 
 #[derive(Debug)]
@@ -56,7 +57,7 @@ impl Ledger {
         let held = self.held_by(tenant);
         let goes_first = |(other, head): (&str, &Waiter)| {
             if other == tenant {
-                Some(head.ticket) != ticket
+                ticket.is_none_or(|ticket| head.ticket < ticket)
             } else {
                 self.held_by(other).saturating_add(head.bytes) <= held
             }
@@ -77,7 +78,8 @@ impl Ledger {
     pub fn is_needed(&self, tenant: &str) -> bool {
         let held = self.held_by(tenant);
         let gains = |(other, _): (&str, &Waiter)| other == tenant || self.held_by(other) < held;
-        let is_excessive = self.used_bytes > self.limit_bytes && held * self.held.len() >= self.used_bytes;
+        let is_excessive =
+            self.used_bytes > self.limit_bytes && held * self.held.len() >= self.used_bytes;
         is_excessive || self.heads().any(gains)
     }
 
@@ -100,12 +102,15 @@ impl Ledger {
         self.used_bytes -= bytes;
     }
 
-    pub fn enqueue(&mut self, tenant: &Arc<str>, bytes: usize, waker: &Waker) -> Ticket {
-        let ticket = self.next_ticket;
+    pub fn issue_ticket(&mut self) -> Ticket {
         self.next_ticket += 1;
-        let waiter = Waiter { ticket, bytes, waker: waker.clone() };
-        self.waiting.entry(tenant.clone()).or_default().push_back(waiter);
-        ticket
+        self.next_ticket
+    }
+
+    pub fn enqueue(&mut self, tenant: &Arc<str>, ticket: Ticket, bytes: usize, waker: &Waker) {
+        let queue = self.waiting.entry(tenant.clone()).or_default();
+        let at = queue.partition_point(|waiter| waiter.ticket < ticket);
+        queue.insert(at, Waiter { ticket, bytes, waker: waker.clone() });
     }
 
     pub fn set_waker(&mut self, tenant: &str, ticket: Ticket, waker: &Waker) {

@@ -26,7 +26,7 @@ impl Account {
     /// A share of no bytes.
     #[must_use]
     pub fn share(&self) -> Share {
-        Share { account: self.clone(), bytes: 0, is_overdraft: false }
+        Share { account: self.clone(), bytes: 0, is_overdraft: false, ticket: None }
     }
 
     /// Never waits, and never takes the overdraft.
@@ -62,6 +62,8 @@ pub struct Share {
     account: Account,
     bytes: usize,
     is_overdraft: bool,
+    /// Issued when it first grows.
+    ticket: Option<Ticket>,
 }
 
 impl Share {
@@ -74,7 +76,9 @@ impl Share {
     #[must_use]
     pub fn try_grow(&mut self, bytes: usize) -> bool {
         self.change(|share, ledger| {
-            let fits = share.is_overdraft || bytes <= ledger.available(&share.account.tenant, None);
+            let ticket = Some(share.ticket(ledger));
+            let fits =
+                share.is_overdraft || bytes <= ledger.available(&share.account.tenant, ticket);
             if fits {
                 share.book(ledger, share.bytes + bytes, share.is_overdraft);
             }
@@ -97,6 +101,10 @@ impl Share {
                 share.is_overdraft && bytes > ledger.available(&share.account.tenant, None);
             share.book(ledger, bytes, is_overdraft);
         });
+    }
+
+    fn ticket(&mut self, ledger: &mut Ledger) -> Ticket {
+        *self.ticket.get_or_insert_with(|| ledger.issue_ticket())
     }
 
     fn change<T>(&mut self, change: impl FnOnce(&mut Self, &mut Ledger) -> T) -> T {
@@ -146,7 +154,10 @@ impl Request<'_> {
         let Self { share, bytes, ticket: queued } = self;
         share.change(|share, ledger| {
             let tenant = share.account.tenant.clone();
-            let ticket = *queued.get_or_insert_with(|| ledger.enqueue(&tenant, *bytes, waker));
+            let ticket = share.ticket(ledger);
+            if queued.replace(ticket).is_none() {
+                ledger.enqueue(&tenant, ticket, *bytes, waker);
+            }
             let fits = *bytes <= ledger.available(&tenant, Some(ticket));
             if !fits && !ledger.may_overdraw(ticket) {
                 ledger.set_waker(&tenant, ticket, waker);

@@ -61,6 +61,16 @@ groups:
             `quorate status` names the node and its fault. See
             docs/reference/nodes.md#a-leader-that-cant-serve.
 
+      - alert: QuorateTransactionWaiting
+        expr: max by (cluster) (quorate_alarm{name="transaction_waiting"}) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: A decided Kafka commit is not published completely
+          description: >-
+            Readers may see a part of the transaction. A gateway's log names the id and the cause. See
+            docs/kafka/transactions.md#when-a-commit-waits.
+
       - alert: QuorateDiskStalled
         expr: max by (cluster, instance) (quorate_alarm{name="disk_stalled"}) == 1
         for: 1m

@@ -185,6 +185,16 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateCannotServe",alertstate="firing",cluster="one",name="node_unfit",severity="page"}', value: 1}
 
+  - name: a decided commit waits
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="transaction_waiting"}', values: '1x10'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateTransactionWaiting",alertstate="firing",cluster="one",severity="page"}', value: 1}
+
   - name: one disk hangs, and another has recovered
     interval: 15s
     input_series:

@@ -111,10 +111,30 @@ fn frames_that_some_consumers_refuse_are_only_converted() {
         let two = [compress(codec, first), compress(codec, second)].concat();
         assert_irregular(&with_body(codec, &two), "nothing follows");
     }
+    let padded = [compress(GZIP, golden_records()), vec![0; 5]].concat();
+    assert_irregular(&with_body(GZIP, &padded), "nothing follows");
+    let stream = |content| {
+        let block = compress(SNAPPY, content);
+        let size = (block.len() as u32).to_be_bytes();
+        [SNAPPY_FRAMED, &b"\0\0\0\x01\0\0\0\x01"[..], &size[..], &block[..]].concat()
+    };
+    assert_irregular(
+        &with_body(SNAPPY, &[stream(first), stream(second)].concat()),
+        "nothing follows",
+    );
     assert_irregular(&changed(LZ4_CHECKED, |body| *body.last_mut().unwrap() ^= 1), "checksums");
     let window_of_1_gib = 20 << 3;
     assert_irregular(&changed(ZSTD_STREAMED, |body| body[5] = window_of_1_gib), "8 MiB");
     assert_irregular(UNCOMPRESSED_BATCH, "is compressed");
+}
+
+#[test]
+fn only_zeros_may_follow_gzip() {
+    for rest in [&b"\0\0x"[..], b"x", b"\x1f\x8b"] {
+        let body = [&compress(GZIP, golden_records())[..], rest].concat();
+        let converted = convert(&with_body(GZIP, &body), Form::Any);
+        assert!(matches!(converted, Err(UnpackError::Damaged(_))), "{rest:x?}");
+    }
 }
 
 #[test]

@@ -68,7 +68,7 @@ pub(super) fn open(
         .with_retry(retry)
         .with_endpoint(url.as_str().trim_end_matches('/'))
         .with_virtual_hosted_style_request(options.virtual_hosted);
-    builder = authenticate(builder, keys, options, variable);
+    builder = authenticate(builder, keys, options, &region, variable);
     builder = connect(builder, options, url.scheme() == "https", region)?;
     builder = encrypt(builder, options)?;
 
@@ -127,9 +127,13 @@ fn authenticate(
     mut builder: AmazonS3Builder,
     keys: Option<Keys>,
     options: &StoreOptions,
+    region: &str,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> AmazonS3Builder {
     let Some(keys) = keys else {
+        let amazon = || format!("https://sts.{region}.{}", domain_of(region));
+        let token_service = variable("AWS_ENDPOINT_URL_STS").unwrap_or_else(amazon);
+        builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, token_service);
         for (name, key) in INSTANCE_VARIABLES {
             if let Some(value) = variable(name) {
                 builder = builder.with_config(key, value);
@@ -146,9 +150,13 @@ fn authenticate(
     }
 }
 
+fn domain_of(region: &str) -> &'static str {
+    if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
+}
+
 /// The given URL or else Amazon's, with the name of a `hosted` bucket in front of its host.
 fn endpoint(given: Option<String>, region: &str, hosted: Option<&str>) -> Result<Url> {
-    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+    let domain = domain_of(region);
     let text = given.unwrap_or_else(|| format!("https://s3.{region}.{domain}"));
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
@@ -227,6 +235,23 @@ mod tests {
         ] {
             let url = endpoint(given.map(str::to_owned), region, hosted).ok();
             assert_eq!(url.as_ref().map(Url::as_str), expected);
+        }
+    }
+
+    /// The builder is never built, so nothing is asked for credentials.
+    #[test]
+    fn the_token_service_follows_its_variable_or_else_the_region() {
+        for (given, region, expected) in [
+            (None, "eu-west-1", "https://sts.eu-west-1.amazonaws.com"),
+            (None, "cn-north-1", "https://sts.cn-north-1.amazonaws.com.cn"),
+            (Some("https://localhost:9"), "cn-north-1", "https://localhost:9"),
+        ] {
+            let variable =
+                |name: &str| given.filter(|_| name == "AWS_ENDPOINT_URL_STS").map(str::to_owned);
+            let options = StoreOptions::default();
+            let builder = authenticate(AmazonS3Builder::new(), None, &options, region, &variable);
+            let chosen = builder.get_config_value(&AmazonS3ConfigKey::StsEndpoint);
+            assert_eq!(chosen.as_deref(), Some(expected));
         }
     }
 

@@ -4,7 +4,7 @@
 
 use std::io::Read;
 
-use flate2::{Crc, Decompress, FlushDecompress, Status, bufread::MultiGzDecoder};
+use flate2::{Crc, Decompress, FlushDecompress, Status, bufread::GzDecoder};
 
 use super::{
     Form,
@@ -78,8 +78,21 @@ fn gzip_regular(mut input: Input<'_>, out: &mut [u8]) -> Result<usize, UnpackErr
     Ok(length)
 }
 
+/// Any number of members, and then any number of zeros.
 fn gzip_any(input: &[u8], out: &mut [u8]) -> Result<usize, UnpackError> {
-    let mut decoder = MultiGzDecoder::new(input);
+    let mut decoder = GzDecoder::new(input);
+    let mut length = 0;
+    loop {
+        length += gzip_member(&mut decoder, &mut out[length..])?;
+        let rest = *decoder.get_ref();
+        if rest.iter().all(|byte| *byte == 0) {
+            return Ok(length);
+        }
+        decoder.reset(rest);
+    }
+}
+
+fn gzip_member(decoder: &mut impl Read, out: &mut [u8]) -> Result<usize, UnpackError> {
     let mut length = 0;
     while length < out.len() {
         match decoder.read(&mut out[length..]).map_err(damaged)? {
@@ -101,6 +114,13 @@ fn snappy(input: &[u8], form: Form, out: &mut [u8]) -> Result<usize, UnpackError
     form.require(versions == SNAPPY_VERSIONS, "snappy's framing has version 1")?;
     let mut length = 0;
     while !input.is_empty() {
+        // No block is as large as these bytes would state.
+        if let Some(next_stream) = input.0.strip_prefix(SNAPPY_FRAMED) {
+            form.require(false, "nothing follows the snappy stream")?;
+            input = Input(next_stream);
+            input.take(SNAPPY_VERSIONS.len()).ok_or_else(truncated)?;
+            continue;
+        }
         let size = input.array().map(u32::from_be_bytes).ok_or_else(truncated)?;
         let block = input.take(size as usize).ok_or_else(truncated)?;
         length += snappy_block(block, form, &mut out[length..])?;

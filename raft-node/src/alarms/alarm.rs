@@ -72,6 +72,9 @@ alarms! {
     CredentialExpired: "credential_expired" true 0
         "Within the last 30 seconds, this node has refused a token or client certificate because it has expired."
         "`quorate status` names it, and prints the command that replaces it.";
+    TransactionWaiting: "transaction_waiting" true 10
+        "A Kafka transaction's commit is decided, but has not been published completely for 15 s. Readers may see a part of it, and its producer waits."
+        "Start a Kafka gateway if none runs. Otherwise its log names the transactional id, and what the commit waits for: a fenced or sealed partition, a missing group or a full disk.";
     ZoneDown: "zone_down" false 10
         "With placement: no node of a zone answers."
         "Check the zone's power and network. Only if its disks are lost permanently, add new nodes and then remove the old ones, which can never return.";

@@ -10,6 +10,7 @@
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `service`: nodes that are unfit to lead, and leaders that commit nothing.
+//! - `transactions`: Kafka's commits that wait.
 //! - `silent`: which nodes don't answer this one.
 //!
 //! A node reports only what it sees itself. To show the whole cluster, `node::overview` and
@@ -25,6 +26,7 @@ pub mod placement;
 pub mod rules;
 mod service;
 pub mod silent;
+mod transactions;
 
 use std::{
     collections::BTreeMap,
@@ -82,6 +84,8 @@ pub struct Sources {
     pub groups: Box<dyn Fn() -> Vec<Watched> + Send + Sync>,
     /// The groups that it leads, each with the stamp of an entry that it would make now.
     pub stamps: Box<dyn Fn() -> Vec<(Group, Stamp)> + Send + Sync>,
+    /// Its replica of the group that has a log.
+    pub group_of: Box<dyn Fn(&str) -> Option<Group> + Send + Sync>,
     /// Its replica of group 0.
     pub first: Group,
     /// What keeps placement from making progress.
@@ -125,6 +129,7 @@ struct FromDisk {
     archives: Vec<archives::Archive>,
     links: Vec<Link>,
     wrong_dates: Option<(About, String)>,
+    waiting_commits: Vec<(About, String)>,
 }
 
 /// One per node.
@@ -135,6 +140,7 @@ pub struct Monitor {
     leaders: Leaders,
     state: Mutex<(Alarms, History)>,
     unproven: Mutex<Unproven>,
+    commits: Mutex<transactions::Commits>,
 }
 
 impl Monitor {
@@ -147,6 +153,7 @@ impl Monitor {
             leaders: Leaders::default(),
             state: Mutex::default(),
             unproven: Mutex::default(),
+            commits: Mutex::default(),
         });
         let monitor = this.clone();
         runtime::spawn(async move {
@@ -181,16 +188,18 @@ impl Monitor {
                 archives: archives::on_leader(&this.sources.first, now_ms),
                 links: this.links(),
                 wrong_dates: clocks::of_groups(&(this.sources.stamps)()),
+                waiting_commits: this.commits.lock().waiting(&this.sources.group_of, now_ms),
             }
         };
-        let FromDisk { volume, archives, links, wrong_dates } =
+        let FromDisk { volume, archives, links, wrong_dates, waiting_commits } =
             self.sources.disks.ask(read).await.unwrap_or_default();
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
         let me = self.sources.first.node_id();
         let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
-        let service = self.service(committed);
+        let mut service = self.service(committed);
+        service.extend(waiting_commits);
         let facts = Facts {
             service,
             groups: (self.sources.groups)()

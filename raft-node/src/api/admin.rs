@@ -153,7 +153,7 @@ impl AdminService for Admin {
         get_access(GetAccessRequest) -> GetAccessResponse =
             |admin, caller, request, deadline| admin.get_access(caller, request, deadline);
         explain_access(ExplainAccessRequest) -> ExplainAccessResponse =
-            |admin, _, request, deadline| admin.explain_access(request, deadline);
+            |admin, caller, request, deadline| admin.explain_access(caller, request, deadline);
         give_up_records(GiveUpRecordsRequest) -> GiveUpRecordsResponse =
             |admin, caller, request, deadline| admin.give_up(caller, request, deadline);
         trigger_snapshot(TriggerSnapshotRequest) -> TriggerSnapshotResponse =
@@ -256,7 +256,7 @@ needs! {
     wire::MarkDigestRequest => Operate;
     wire::GetAccessRequest => Access, is_relayed;
     wire::ChangeAccessRequest => Access, is_audited;
-    wire::ExplainAccessRequest => Access;
+    wire::ExplainAccessRequest => Access, is_relayed;
 }
 
 impl Needs for wire::GiveUpRecordsRequest {

@@ -115,6 +115,8 @@ pub struct Context {
     pub replicas: Arc<Replicas>,
     /// The bound on commands in flight.
     pub admission: Admission,
+    /// The bound on answers that callers have not taken yet.
+    pub answers: super::answers::Answers,
     /// Cancelled when the node begins to stop.
     pub stop: CancellationToken,
     /// The groups' format levels, and which members hold them back.
@@ -346,9 +348,14 @@ impl Context {
             );
             return Err(ApiError::of(ErrorKind::Unavailable, why));
         }
-        self.access.charge(self, &command)?;
+        let payer = self.access.payer(self, replica.group(), &command)?;
+        if let Some(payer) = &payer {
+            self.access.charge(self, payer, &command)?;
+        }
         disk_space::check(&self.disk, replica.group(), &command)?;
-        let permit = self.admit(command.plain_len())?;
+        let tenant = payer.map_or_else(Arc::default, |payer| self.access.tenant(self, &payer));
+        let admitted = self.admission.admit_for(tenant, command.plain_len());
+        let permit = admitted.inspect_err(|_| self.metrics.admission_refused())?;
         Ok(Submitted { group, receiver: replica.proposer.submit(command, permit), answer, line })
     }
 

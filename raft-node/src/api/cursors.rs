@@ -10,8 +10,8 @@ use quorate_proto::v1::{
 };
 use quorate_state_machine::{
     command::{
-        Acknowledge, AppendPart, ClaimRecords, CommitCursor, CursorId, DeleteCursor, Release,
-        SetCursor,
+        Acknowledge, AppendPart, ClaimRecords, CommitCursor, CursorId, Decided, DeleteCursor,
+        Release, SetCursor,
     },
     cursor::{Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start},
     level::FormatLevel,
@@ -378,7 +378,10 @@ pub(super) async fn commit(
     let state = request.state;
     at_most("the number of bytes in `state`", state.len() as u64, MAX_CURSOR_STATE_BYTES as u64)?;
     levels::needs(context, group, FormatLevel::KAFKA, "committing a cursor").await?;
-    let command = CommitCursor { id, offset: Offset(offset), epoch, state };
+    let has_level = context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
+    let decided = request.decided.filter(|_| has_level);
+    let decided = decided.map(|wire| Decided { replaces_epoch: wire.replaces_epoch });
+    let command = CommitCursor { id, offset: Offset(offset), epoch, state, decided };
     let (outcome, incarnation) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(CommitCursorResponse { position, stamp })

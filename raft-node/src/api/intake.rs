@@ -170,9 +170,8 @@ impl Intake<'_> {
 
     /// A follower or an overloaded node should not spend time on packing a batch that it refuses.
     fn expects_refusal(self, plain_bytes: usize) -> bool {
-        let admission = &self.context.admission;
         let replica = self.context.replicas.get(self.group);
-        admission.in_flight_bytes() + plain_bytes as u64 > admission.limit_bytes()
+        self.context.admission.is_nearly_full(plain_bytes)
             || !replica.is_ok_and(|replica| replica.group().role() == Role::Leader)
     }
 

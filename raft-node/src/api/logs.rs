@@ -47,6 +47,7 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         last_timestamp_ms: log.last_timestamp.0,
         stored_bytes: log.stored_bytes,
         sent_bytes: log.sent_bytes,
+        quota: None,
         producers: log.producers,
         read_level: log.read_level.map(read::wire_level),
         retention: log.retention.map(retention::to_wire),
@@ -241,14 +242,21 @@ pub(super) async fn describe_here(
         header: Some(read::header(context, group, shown, Some(log))),
         log: Some(info(group, log)),
     };
-    // Attributes are not kept in memory.
+    // Attributes and quotas are not kept in memory.
+    let may_have_quota = context.access.is_enforced(context)?;
     let quick = |shown: &Provenance, log: &LogDescription| {
-        (log.attributes_version == 0).then(|| answer(shown, log))
+        (log.attributes_version == 0 && !may_have_quota).then(|| answer(shown, log))
     };
     match read::find(context, query, deadline, quick).await? {
         read::Found::Answer(answered) => Ok(answered),
         read::Found::View(view, log) => {
-            Ok(answer(&view.provenance, &view.state.with_attributes(log)?))
+            let left = if may_have_quota { view.state.quota_left(&log.name)? } else { None };
+            let mut answer = answer(&view.provenance, &view.state.with_attributes(log)?);
+            if let (Some(log), Some((owner, left_bytes))) = (&mut answer.log, left) {
+                log.quota =
+                    Some(quorate_proto::v1::StorageQuota { owner: owner.into(), left_bytes });
+            }
+            Ok(answer)
         }
     }
 }

@@ -2,7 +2,7 @@
 //! mapped in `errors`, and nowhere else.
 //!
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
-//! - `cluster_check`, `entrance`, `append_limit`, `context`: what every call passes through.
+//! - `cluster_check`, `entrance`, `append_limit`, `answers`, `context`: what every call passes through.
 //! - `submitted`: the wait for a command's outcome.
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
@@ -20,6 +20,7 @@
 //! Never here: any decision about a log's content (state-machine) or about leadership (raft).
 pub mod access;
 pub mod admin;
+pub mod answers;
 pub mod append;
 pub mod append_limit;
 pub mod append_stream;

@@ -3,19 +3,16 @@
 //! The reports are only in memory. A service repeats its own every few seconds, at three nodes, and
 //! `quorate_proto::services` joins the lists of all nodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use quorate_proto::{
     admin::v1::{ReportServiceRequest, ReportServiceResponse, ServiceReport, ServiceStatus},
-    services::{MAX_NAME_BYTES, MAX_VERSION_BYTES, Service},
+    services::{KEPT_FOR, MAX_NAME_BYTES, MAX_VERSION_BYTES, Service},
 };
 
 use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError};
 use crate::runtime::{self, Instant};
-
-/// How long a service is listed after its last report.
-const KEPT_FOR: Duration = Duration::from_secs(3600);
 
 /// The most services that a node remembers.
 const MAX_SERVICES: usize = 256;
@@ -137,6 +134,8 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn report(instance: u64) -> ServiceReport {

@@ -227,8 +227,30 @@ needs! {
     wire::SetTableLimitsRequest => Configure on name;
     wire::DescribeCursorsRequest => View on log, only_reads;
     wire::AssignPartitionRequest => Read on log;
-    wire::SetCursorRequest => Configure on log;
-    wire::CommitCursorRequest => Read on log;
+}
+
+impl Needs for wire::SetCursorRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.push((Action::Configure, Some(self.log.as_str())));
+    }
+
+    fn cursor(&self) -> Option<&str> {
+        Some(&self.cursor)
+    }
+}
+
+impl Needs for wire::CommitCursorRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.push((Action::Read, Some(self.log.as_str())));
+    }
+
+    fn publishes(&self) -> bool {
+        self.decided.is_some()
+    }
+
+    fn cursor(&self) -> Option<&str> {
+        Some(&self.cursor)
+    }
 }
 
 /// Readers commit the offsets of their Kafka groups, and may delete them. Writers may delete the progress of their
@@ -247,6 +269,14 @@ impl Needs for wire::DeleteCursorRequest {
             None
         }
     }
+
+    fn publishes(&self) -> bool {
+        self.cursor.starts_with(TRANSACTION_PREFIX)
+    }
+
+    fn cursor(&self) -> Option<&str> {
+        Some(&self.cursor)
+    }
 }
 
 /// A cursor that keeps a writer's progress belongs to those who may append.
@@ -258,6 +288,14 @@ fn on_cursor<'a>(log: &'a str, cursor: &str) -> Need<'a> {
 impl Needs for wire::ClaimRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         needs.push(on_cursor(&self.log, &self.cursor));
+    }
+
+    fn publishes(&self) -> bool {
+        self.cursor.starts_with(TRANSACTION_PREFIX)
+    }
+
+    fn cursor(&self) -> Option<&str> {
+        Some(&self.cursor)
     }
 }
 
@@ -320,6 +358,11 @@ impl Needs for wire::AppendMultiRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         self.parts.iter().for_each(|part| part.needs(needs));
         needs.extend(self.acknowledgements.iter().map(|ack| on_cursor(&ack.log, &ack.cursor)));
+    }
+
+    /// Apply checks the exact form.
+    fn publishes(&self) -> bool {
+        self.acknowledgements.iter().any(|ack| ack.cursor.starts_with(TRANSACTION_PREFIX))
     }
 }
 

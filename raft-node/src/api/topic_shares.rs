@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_proto::{
     admin::v1::{ConsumerShare, KafkaGateway, TopicShare},
+    services::KEPT_FOR,
     topics::{self, Mark},
     v1::LogInfo,
 };
@@ -22,13 +23,25 @@ struct Published {
     stopped: bool,
 }
 
-/// The gateways in the `cursors` of [`GATEWAYS_LOG`], except those that were shut down on purpose.
+/// The gateways in the `cursors` of [`GATEWAYS_LOG`], except those that were shut down on purpose, or have been down for
+/// long. The live gateways delete the cursors of those, but none may be left to do that.
 ///
 /// `idle_ms` is the time since the group's last entry. Only entries advance the clock of leases, and
 /// none may follow the last gateway's exit.
 pub(super) fn gateways(cursors: &[CursorDescription], idle_ms: u64) -> Vec<KafkaGateway> {
-    let all = cursors.iter().filter_map(|found| gateway(found, idle_ms));
+    // A lease that another gateway has ended has no time, but it was over before that gateway's.
+    let last_lease_end = cursors.iter().filter_map(lease_end).max();
+    let is_recent = |found: &&CursorDescription| {
+        let end = lease_end(found).or(last_lease_end);
+        let now = found.now.saturating_add(idle_ms);
+        end.is_some_and(|end| now.saturating_sub(end) < KEPT_FOR.as_millis() as u64)
+    };
+    let all = cursors.iter().filter(is_recent).filter_map(|found| gateway(found, idle_ms));
     all.filter(|gateway| gateway.up || !was_stopped(gateway, cursors)).collect()
+}
+
+fn lease_end(found: &CursorDescription) -> Option<u64> {
+    found.cursor.claims.iter().map(|claim| claim.expires_ms).max()
 }
 
 fn was_stopped(gateway: &KafkaGateway, cursors: &[CursorDescription]) -> bool {

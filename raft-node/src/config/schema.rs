@@ -225,7 +225,8 @@ pub const KEYS: &[Key] = &[
     optional(
         "limits.inflight_mb",
         number(5, 65_536, "MiB"),
-        "total size of appends in flight; further appends are refused",
+        "total size of appends in flight; further appends are refused. Answers that callers have not \
+         read yet get twice as much",
     ),
     optional(
         "limits.inflight_appends",

@@ -6,12 +6,13 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
     time::Duration,
 };
 
+use futures::task::AtomicWaker;
 use quorate_tls::{
     coalesce::Coalesced,
     line::{Keepalive, Line, Progress},
@@ -66,7 +67,36 @@ impl Default for TailSlots {
     }
 }
 
+/// Closes a connection from another task.
+#[derive(Clone, Debug, Default)]
+pub struct Closer(Arc<Closing>);
+
+#[derive(Debug, Default)]
+struct Closing {
+    is_closed: AtomicBool,
+    /// The task that drives the connection.
+    task: AtomicWaker,
+}
+
+impl Closer {
+    /// Returns whether it was still open.
+    pub(crate) fn close(&self) -> bool {
+        let was_closed = self.0.is_closed.swap(true, Ordering::AcqRel);
+        self.0.task.wake();
+        !was_closed
+    }
+
+    fn check(&self, cx: &Context<'_>) -> io::Result<()> {
+        self.0.task.register(cx.waker());
+        if self.0.is_closed.load(Ordering::Acquire) {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        Ok(())
+    }
+}
+
 pub struct ClientConnection<C> {
+    closer: Closer,
     tail_slots: TailSlots,
     connection: Coalesced<Line<C>>,
     pub(super) reads: MergedReads,
@@ -78,6 +108,7 @@ impl<C> ClientConnection<C> {
     pub fn new(connection: C) -> Self {
         let line = Line::of_server(connection, CLIENT_KEEPALIVE);
         Self {
+            closer: Closer::default(),
             tail_slots: TailSlots::default(),
             connection: Coalesced::new(line),
             reads: MergedReads::default(),
@@ -91,6 +122,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientConnection<C> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.closer.check(cx)?;
         let this = &mut *self;
         this.reads.poll_read(&mut this.connection, cx, buffer)
     }
@@ -102,10 +134,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientConnection<C> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.closer.check(cx)?;
         Pin::new(&mut self.connection).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.closer.check(cx)?;
         Pin::new(&mut self.connection).poll_flush(cx)
     }
 
@@ -130,6 +164,7 @@ pub struct ClientInfo {
     pub progress: Progress,
     /// For the tails of its `TailMany` streams.
     pub tail_slots: TailSlots,
+    pub closer: Closer,
 }
 
 impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
@@ -137,6 +172,7 @@ impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
 
     fn connect_info(&self) -> ClientInfo {
         ClientInfo {
+            closer: self.closer.clone(),
             tail_slots: self.tail_slots.clone(),
             backlog: self.reads.backlog.clone(),
             progress: self.connection.get_ref().progress().clone(),

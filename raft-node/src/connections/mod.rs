@@ -24,7 +24,7 @@ pub mod secure;
 
 pub use self::{
     accept::Acceptor,
-    client::{Backlog, CLIENT_KEEPALIVE, ClientConnection, ClientInfo, TailSlots},
+    client::{Backlog, CLIENT_KEEPALIVE, ClientConnection, ClientInfo, Closer, TailSlots},
     incoming::{IncomingConnection, Protocol},
 };
 

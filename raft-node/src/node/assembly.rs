@@ -322,6 +322,7 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
         zone: settings.zone.clone(),
         replicas,
         admission: Admission::new(settings.inflight_bytes),
+        answers: crate::api::answers::Answers::new(settings.inflight_bytes),
         stop: CancellationToken::new(),
         drained: Drained::default(),
         disk: DiskAdmission { reserve: settings.reserve.clone(), builds: host.builds().clone() },

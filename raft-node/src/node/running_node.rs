@@ -254,6 +254,13 @@ fn watch(
                 led.iter().map(|replica| (replica.group().clone(), replica.stamps.now())).collect()
             }
         }),
+        group_of: Box::new({
+            let replicas = context.replicas.clone();
+            move |log| {
+                let group = quorate_state_machine::types::GroupId(replicas.layout().group_of(log));
+                replicas.running_one(group).map(|replica| replica.group().clone())
+            }
+        }),
         first: context.replicas.first().group().clone(),
         placement_trouble: Box::new({
             let placement = context.placement.clone();

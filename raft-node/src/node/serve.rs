@@ -17,6 +17,7 @@ use super::{Fatal, running_node::RunningNode, vitals::NodeVitals};
 use crate::{
     api::{
         admin::{Admin, NodeFacts},
+        answers::{AnswersLayer, drop_stalled_readers},
         append_limit::AppendLimitLayer,
         cluster_check::ClusterCheckLayer,
         copy::Copies,
@@ -159,8 +160,12 @@ pub(super) fn client_server(config: &Config) -> Server {
 }
 
 /// The services for clients and operators, with the checks of the cluster and the caller, and the limit on appends.
-type ClientRouter =
-    Router<Stack<AppendLimitLayer, Stack<EntranceLayer, Stack<ClusterCheckLayer, Identity>>>>;
+type ClientRouter = Router<
+    Stack<
+        AppendLimitLayer,
+        Stack<AnswersLayer, Stack<EntranceLayer, Stack<ClusterCheckLayer, Identity>>>,
+    >,
+>;
 
 fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientRouter, Fatal> {
     let config = &parts.config;
@@ -207,9 +212,11 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
     let health = Checks { vitals, stop: parts.context.stop.clone() }.server();
     let reflection_v1 = reflection().build_v1().map_err(failed)?;
     let reflection_alpha = reflection().build_v1alpha().map_err(failed)?;
+    crate::runtime::spawn(drop_stalled_readers(parts.context.clone()));
     Ok(client_server(config)
         .layer(ClusterCheckLayer::new(parts.context.clone()))
         .layer(EntranceLayer { context: parts.context.clone(), max_request_bytes: max_request })
+        .layer(AnswersLayer(parts.context.clone()))
         .layer(append_limit)
         .add_service(Verbatim(logs))
         .add_service(admin)

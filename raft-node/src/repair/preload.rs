@@ -154,10 +154,19 @@ fn memory_bytes() -> io::Result<u64> {
 
 /// `groups` is the content of `/proc/self/cgroup`. A group without a limit lacks its file, or has `max` in it.
 fn lowest_limit(root: &Path, groups: &str) -> Option<u64> {
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
-    let version_2 = Path::new(own).ancestors().map(|group| root.join(group).join("memory.max"));
-    let version_1 = root.join("memory/memory.limit_in_bytes");
-    let texts = version_2.chain([version_1]).filter_map(|file| fs::read_to_string(file).ok());
+    let own_group = |controller: &str| {
+        let path = groups.lines().find_map(|line| {
+            let (_, rest) = line.split_once(':')?;
+            let (controllers, path) = rest.split_once(":/")?;
+            controllers.split(',').any(|listed| listed == controller).then_some(path)
+        });
+        Path::new(path.unwrap_or_default()).ancestors()
+    };
+    // Version 2 has one hierarchy, which names no controller.
+    let version_2 = own_group("").map(|group| root.join(group).join("memory.max"));
+    let version_1 = own_group("memory")
+        .map(|group| root.join("memory").join(group).join("memory.limit_in_bytes"));
+    let texts = version_2.chain(version_1).filter_map(|file| fs::read_to_string(file).ok());
     texts.filter_map(|text| text.trim().parse().ok()).min()
 }
 
@@ -213,5 +222,18 @@ mod tests {
         // A container sees its own group as the root.
         fs::write(root.path().join("memory.max"), "1000\n").unwrap();
         assert_eq!(lowest_limit(root.path(), "0::/\n"), Some(1000));
+    }
+
+    #[test]
+    fn the_limit_of_a_unit_counts_in_version_1() {
+        let root = tempfile::tempdir().unwrap();
+        let groups = "5:cpu,cpuacct:/other\n4:memory:/system.slice/quorate.service\n0::/\n";
+        let own = root.path().join("memory/system.slice/quorate.service");
+        fs::create_dir_all(&own).unwrap();
+        fs::write(root.path().join("memory/memory.limit_in_bytes"), "3000\n").unwrap();
+        fs::write(own.join("memory.limit_in_bytes"), "2000\n").unwrap();
+        assert_eq!(lowest_limit(root.path(), groups), Some(2000));
+        // A container has its own group at the root, but sees the host's name for it.
+        assert_eq!(lowest_limit(root.path(), "4:memory:/docker/1f\n"), Some(3000));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use quorate_budget::{Account, Budget, Share, allowance};
 
 use crate::{
     disk::{
@@ -18,22 +18,28 @@ use crate::{
 /// entries. With it the limit holds for a flood of empty commands as well.
 const OVERHEAD_BYTES: usize = 512;
 
-/// The limit, shared by all groups and connections of a node.
+/// The tenant of the commands that a node proposes for itself. No principal has this name.
+const NODE: &str = "this node";
+
+/// The limit, shared by all groups and connections of a node. No tenant gets all of it.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    permits: Arc<Semaphore>,
+    budget: Budget,
+    own: Account,
     limit_bytes: usize,
 }
 
 /// Held from admission until the answer is known. Returns the bytes when dropped.
 #[derive(Debug)]
 pub struct Permit {
-    _bytes: OwnedSemaphorePermit,
+    _bytes: Share,
 }
 
 /// The limit is reached. The command was not accepted and has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{in_flight} bytes of commands are in flight on this node, and the limit is {limit_bytes}")]
+#[error(
+    "{in_flight} bytes of commands are in flight on this node, and the limit is {limit_bytes}, of which a principal gets at most seven eighths"
+)]
 pub struct Overloaded {
     /// Bytes in flight at the refusal.
     pub in_flight: u64,
@@ -46,28 +52,41 @@ impl Admission {
     #[must_use]
     pub fn new(limit_bytes: usize) -> Self {
         assert!(limit_bytes > OVERHEAD_BYTES, "the limit must admit at least an empty command");
-        Self { permits: Arc::new(Semaphore::new(limit_bytes)), limit_bytes }
+        let budget = Budget::new(limit_bytes);
+        Self { own: budget.account(NODE), budget, limit_bytes }
     }
 
-    /// Admits a command of `payload_bytes` now or refuses it. It never waits: callers retry,
-    /// instead of queuing here.
+    /// Admits work of the node itself now or refuses it. It never waits: callers retry, instead of
+    /// queuing here.
     pub fn admit(&self, payload_bytes: usize) -> Result<Permit, Overloaded> {
-        // A command larger than the whole limit may pass alone.
-        let cost = (payload_bytes + OVERHEAD_BYTES).min(self.limit_bytes);
-        let cost = u32::try_from(cost).expect("commands are far below 4 GiB");
-        match self.permits.clone().try_acquire_many_owned(cost) {
-            Ok(bytes) => Ok(Permit { _bytes: bytes }),
-            Err(_) => Err(Overloaded {
-                in_flight: self.in_flight_bytes(),
-                limit_bytes: self.limit_bytes as u64,
-            }),
-        }
+        self.take(&self.own, payload_bytes)
+    }
+
+    /// The same for a caller's command.
+    pub fn admit_for(&self, tenant: Arc<str>, payload_bytes: usize) -> Result<Permit, Overloaded> {
+        self.take(&self.budget.account(tenant), payload_bytes)
+    }
+
+    fn take(&self, account: &Account, payload_bytes: usize) -> Result<Permit, Overloaded> {
+        // A command larger than a tenant's whole part may pass alone.
+        let cost = (payload_bytes + OVERHEAD_BYTES).min(allowance(self.limit_bytes, 0, 0));
+        account.try_take(cost).map(|bytes| Permit { _bytes: bytes }).ok_or_else(|| Overloaded {
+            in_flight: self.in_flight_bytes(),
+            limit_bytes: self.limit_bytes as u64,
+        })
+    }
+
+    /// Whether the tenant that has the commands in flight would be refused another one.
+    #[must_use]
+    pub fn is_nearly_full(&self, payload_bytes: usize) -> bool {
+        let used = self.budget.used_bytes();
+        used > 0 && payload_bytes > allowance(self.limit_bytes, used, used)
     }
 
     /// Bytes admitted and not yet answered.
     #[must_use]
     pub fn in_flight_bytes(&self) -> u64 {
-        (self.limit_bytes - self.permits.available_permits()) as u64
+        self.budget.used_bytes() as u64
     }
 
     #[must_use]
@@ -131,6 +150,16 @@ mod tests {
         drop(first);
         assert_eq!(admission.in_flight_bytes(), 0);
         admission.admit(6_000).unwrap();
+    }
+
+    #[test]
+    fn a_tenant_that_fills_the_node_keeps_out_neither_others_nor_the_node_itself() {
+        let admission = Admission::new(100_000);
+        let greedy = || admission.admit_for("greedy".into(), 1_000).ok();
+        let _held: Vec<_> = std::iter::from_fn(greedy).collect();
+        assert!(admission.is_nearly_full(2_000));
+        let _other = admission.admit_for("other".into(), 5_000).unwrap();
+        admission.admit(1_000).unwrap();
     }
 
     #[test]

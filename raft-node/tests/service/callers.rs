@@ -164,7 +164,7 @@ pub(super) async fn refusal(
     None
 }
 
-fn acting_for<T>(name: &str, mut request: Request<T>) -> Request<T> {
+pub(super) fn acting_for<T>(name: &str, mut request: Request<T>) -> Request<T> {
     request.metadata_mut().insert(quorate_proto::ACTING_FOR, name.parse().expect("a header"));
     request
 }

@@ -66,7 +66,7 @@ impl Upload {
             length: length.and_then(|text| text.parse().ok()),
             compression: Compression::of(headers),
             binary: kind.starts_with("application/octet-stream"),
-            share: Share::new(budget),
+            share: Share::new(&budget, headers),
             waits: headers.contains_key(header::EXPECT),
         }
     }
@@ -97,7 +97,6 @@ impl Upload {
         let mut max_bytes = FIRST_TRY_BYTES.min(limit.max_bytes);
         loop {
             self.share.resize(body.len() + max_bytes).await?;
-            self.share.arrived()?;
             let input = body.clone();
             match blocking(move || compression.decompress(&input, max_bytes)).await? {
                 Some(mut content) => {
@@ -145,7 +144,6 @@ impl Upload {
                 }
                 Ok(None) => {
                     self.ended = true;
-                    self.share.arrived()?;
                     return Ok(body.into());
                 }
                 Ok(Some(Err(_))) => {

@@ -23,7 +23,7 @@ impl Access {
         context: &Context,
         call: &mut http::Request<B>,
     ) -> bool {
-        let caller = self.caller(context, Credentials::of_call(call), &Unread);
+        let caller = self.caller(context, Credentials::of_call(call), &Unread, &mut None);
         caller.is_err_and(|refusal| refusal.0.kind() == ErrorKind::NotAuthenticated)
     }
 

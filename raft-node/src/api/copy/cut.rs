@@ -17,6 +17,7 @@ use quorate_state_machine::{
     lineage::MAX_ANCESTORS,
     outcome::LogDescription,
     read::LogRange,
+    retention::lock,
     split::ties::Tie,
     store::ReadView,
     topic,
@@ -350,7 +351,8 @@ impl Cut<'_> {
 
     /// Queues what the caller lacks of a log.
     fn compare(&mut self, log: LogDescription) -> Result<(), ApiError> {
-        let log = self.view.with_attributes(log)?;
+        let mut log = self.view.with_attributes(log)?;
+        log.retention = lock::without_default(log.name.as_str(), log.retention);
         let known = self.unseen.remove(&log.name);
         if self.known.unreadable.as_ref().is_some_and(|logs| logs.has(&log.name)) {
             return Ok(());

@@ -73,7 +73,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::TooManyPrincipals { .. } => ErrorKind::Invalid,
         // Calls without a principal were authorized before the cluster had its rules (`api::access`).
         Refused::NotAllowed { principal: None, .. } => ErrorKind::Unavailable,
-        Refused::NotAllowed { .. } | Refused::Protected { .. } => ErrorKind::NotAllowed,
+        Refused::NotAllowed { .. } | Refused::NoPartition { .. } | Refused::Protected { .. } => {
+            ErrorKind::NotAllowed
+        }
         Refused::AccessChanged { .. }
         | Refused::AttributesChanged { .. }
         | Refused::JointLogs(..)
@@ -130,6 +132,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::LogNotFound(name) => error = error.with_missing_log(name.as_str()),
         Refused::NotAllowed { principal: Some(principal), action, log } => {
             error = error.with_missing_rule(principal, *action, log.as_deref());
+        }
+        Refused::NoPartition { principal, action, log } => {
+            error = error.with_missing_rule(principal, *action, Some(log));
         }
         Refused::NoRoom { limit, .. } => error = error.limited_by("stored_bytes", *limit),
         Refused::EpochNotGranted { current, .. } => error.0.writer_epoch = current.map(|e| e.0),

@@ -11,7 +11,10 @@ use quorate_state_machine::{
 
 use super::{MAX_ANSWER_BYTES, Packings, source::Source};
 use crate::{
-    api::errors::ApiError,
+    api::{
+        answers::{Allowance, Held},
+        errors::ApiError,
+    },
     observe::{Metrics, metrics::Name},
 };
 
@@ -66,7 +69,13 @@ pub(super) fn start_of(
     Ok(Some(offset))
 }
 
+/// The memory of a message with these batches.
+pub(super) fn size_of_batches(batches: &[wire::StoredBatch]) -> usize {
+    batches.iter().map(prost::Message::encoded_len).sum()
+}
+
 /// What remains of a read.
+#[derive(Clone, Copy)]
 pub(super) struct Cursor {
     pub next: Offset,
     /// Exclusive.
@@ -96,7 +105,23 @@ impl Cursor {
         self.take(source)?.map(|batches| self.on_wire(batches, visible, source)).transpose()
     }
 
-    /// The same, but also `None` if another message would follow. Nothing is unpacked then.
+    /// The same, but it first waits until the message fits into the node's budget for answers.
+    pub(super) async fn step_within(
+        &mut self,
+        allowance: &Allowance,
+        source: Source<'_>,
+    ) -> Result<Option<(Vec<wire::StoredBatch>, Held)>, ApiError> {
+        let before = *self;
+        let step = || {
+            *self = before;
+            std::future::ready(self.step(source))
+        };
+        let size = |batches: &Option<Vec<_>>| batches.as_deref().map_or(0, size_of_batches);
+        let (batches, held) = allowance.make(step, size).await?;
+        Ok(batches.map(|batches| (batches, held)))
+    }
+
+    /// The same as [`Self::step`], but also `None` if another message would follow. Nothing is unpacked then.
     pub(super) fn last_step(
         &mut self,
         source: Source<'_>,

@@ -40,7 +40,6 @@ use quorate_state_machine::{
     outcome::LogDescription,
     types::{GroupId, LogName, ReadLevel},
 };
-use tokio::sync::mpsc;
 use tonic::Status;
 
 #[cfg(feature = "archive")]
@@ -77,9 +76,6 @@ use crate::{
 /// The message size that gRPC clients accept by default, less a margin for what surrounds the
 /// answers. A single batch may be larger, as `log.proto` states.
 const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;
-
-/// Responses prepared ahead of a slow reader: bounds a stream's memory to a few messages.
-const AHEAD: usize = 2;
 
 pub(super) type ResponseStream = Pin<Box<dyn Stream<Item = Result<ReadResponse, Status>> + Send>>;
 
@@ -314,10 +310,6 @@ fn check_running(
         return Err(crate::read::ReadFailure::stalled().into());
     }
     context.access.authorize(context, credentials, request).map(drop)
-}
-
-fn stream_of(receiver: mpsc::Receiver<Result<ReadResponse, Status>>) -> ResponseStream {
-    Box::pin(tokio_stream::wrappers::ReceiverStream::new(receiver))
 }
 
 /// A stream of answers, and the header of the first one, which is also sent as metadata before it.

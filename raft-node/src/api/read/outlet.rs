@@ -19,11 +19,13 @@ use quorate_proto::{
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
 use super::{cursor::MESSAGE_BYTES, quiet::Quiet};
 use crate::{
-    api::errors::ApiError,
+    api::{
+        answers::{self, Held},
+        errors::ApiError,
+    },
     runtime::{self, Instant},
 };
 
@@ -35,12 +37,17 @@ const OVERHEAD_BYTES: usize = 512;
 
 #[derive(Clone)]
 pub(super) enum Outlet {
-    Own(mpsc::Sender<Result<ReadResponse, Status>>),
+    Own(answers::Sender<ReadResponse>),
     Shared(Arc<SharedOutlet>),
 }
 
 /// Space for one message.
-pub(super) struct Space(Option<OwnedSemaphorePermit>);
+#[derive(Default)]
+pub(super) struct Space {
+    in_queue: Option<OwnedSemaphorePermit>,
+    /// Its part of the node's budget for answers, once it has records.
+    pub held: Held,
+}
 
 impl Outlet {
     pub(super) fn is_shared(&self) -> bool {
@@ -87,15 +94,17 @@ impl Outlet {
 
     /// Waits for space. Tails get it in the order of their calls, so a busy one starves no other.
     pub(super) async fn reserve(&self) -> Space {
-        let Self::Shared(shared) = self else { return Space(None) };
+        let Self::Shared(shared) = self else { return Space::default() };
         let permit = shared.queue.space.clone().acquire_many_owned(MESSAGE_BYTES as u32).await;
-        Space(Some(permit.expect("the semaphore is never closed")))
+        Space { in_queue: Some(permit.expect("the semaphore is never closed")), ..Space::default() }
     }
 
     /// Returns `false` if the caller is gone.
     pub(super) async fn send(&self, space: Space, message: Result<ReadResponse, ApiError>) -> bool {
         match self {
-            Self::Own(sender) => sender.send(message.map_err(ApiError::into_status)).await.is_ok(),
+            Self::Own(sender) => {
+                sender.send((message.map_err(ApiError::into_status), space.held)).await.is_ok()
+            }
             Self::Shared(shared) => {
                 let result = message.map_or_else(|error| Answer::Error(*error.0), Answer::Ok);
                 shared.send(space, result, None)
@@ -123,7 +132,7 @@ pub(super) struct Queued {
     pub answer: TailAnswer,
     /// Set if the tail is quiet after this answer.
     pub quiet: Option<Quiet>,
-    _space: Option<OwnedSemaphorePermit>,
+    _space: Space,
 }
 
 impl Queue {
@@ -170,7 +179,7 @@ impl SharedOutlet {
     /// Returns `false` if the caller is gone.
     pub(super) fn send(
         &self,
-        Space(reserved): Space,
+        Space { in_queue, held }: Space,
         result: Answer,
         quiet: Option<Quiet>,
     ) -> bool {
@@ -178,7 +187,8 @@ impl SharedOutlet {
         let cost_bytes = answer.encoded_len() + OVERHEAD_BYTES;
         answer.cost_bytes = u32::try_from(cost_bytes).expect("a message is a few MiB");
         self.credit_bytes.fetch_sub(answer.cost_bytes.into(), Ordering::AcqRel);
-        let _space = reserved.and_then(|mut all| all.split(cost_bytes.min(MESSAGE_BYTES)));
+        let in_queue = in_queue.and_then(|mut all| all.split(cost_bytes.min(MESSAGE_BYTES)));
+        let _space = Space { in_queue, held };
         !self.closed.is_cancelled()
             && self.queue.answers.send(Queued { answer, quiet, _space }).is_ok()
     }

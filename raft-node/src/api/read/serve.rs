@@ -8,20 +8,19 @@ use quorate_state_machine::{
     store::ReadView,
     types::{GroupId, LogName, Offset},
 };
-use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{
-    AHEAD, Answers, Found, LogQuery, Packings,
+    Answers, Found, LogQuery, Packings,
     archive::{self, Start, start_in_archive},
-    cursor::{Cursor, count_missed, or_unlimited, start_of},
+    cursor::{Cursor, count_missed, or_unlimited, size_of_batches, start_of},
     find, header,
     source::{COMPLETE, Source},
-    stream_of,
 };
 use crate::{
     api::{
         access::Credentials,
+        answers::{self, Allowance, Held},
         context::{Context, Deadline, LastCall},
         errors::ApiError,
         forward,
@@ -42,9 +41,17 @@ pub(in crate::api) async fn read(
     deadline: Deadline,
 ) -> Result<Answers, Status> {
     let (name, group) = context.locate(&request.log)?;
-    let error = match begin(&context, group, name, request, deadline).await {
-        Ok(Begun::Local(first, rest)) => return Ok(send(context, group, first, rest)?),
-        Ok(Begun::Archived(log, start)) => {
+    let allowance = Allowance::of(&context, credentials);
+    let size = |begun: &Begun| match begun {
+        Begun::Local(first, _) => size_of_batches(&first.batches),
+        Begun::Archived(..) => 0,
+    };
+    let begun = allowance.make(|| begin(&context, group, name.clone(), request, deadline), size);
+    let error = match begun.await {
+        Ok((Begun::Local(first, rest), held)) => {
+            return Ok(send(context, group, allowance, (first, held), rest)?);
+        }
+        Ok((Begun::Archived(log, start), _)) => {
             let at = (group, *log, start);
             // Boxed, so that the futures of other reads don't grow.
             match Box::pin(archive::read(&context, credentials, request, at, deadline)).await {
@@ -64,15 +71,17 @@ pub(in crate::api) async fn read(
 fn send(
     context: Arc<Context>,
     group: GroupId,
-    first: ReadResponse,
+    allowance: Allowance,
+    (first, mut held): (ReadResponse, Held),
     rest: Option<Rest>,
 ) -> Result<Answers, ApiError> {
     let header = first.header.clone().expect("the first message has a header");
+    let (sender, receiver) = answers::channel();
     let Some(Rest { view, log, mut cursor }) = rest else {
-        return Ok((Box::pin(futures::stream::iter([Ok(first)])), header));
+        assert!(sender.try_send((Ok(first), held)).is_ok(), "a new channel has capacity");
+        return Ok((Box::pin(receiver), header));
     };
     let replica = context.replicas.get(group)?;
-    let (sender, receiver) = mpsc::channel(AHEAD);
     runtime::spawn(async move {
         let (mut state, mut taken) = (view.state, runtime::now());
         let mut last_call = LastCall::for_reads(&context);
@@ -88,28 +97,31 @@ fn send(
             }
             let Ok(slot) = runtime::timeout(RENEW_VIEW, sender.reserve()).await else { continue };
             let (Ok(slot), last) = (slot, message.is_err() || cursor.done()) else { return };
-            slot.send(message);
+            slot.send((message, std::mem::take(&mut held)));
             if last {
                 return;
             }
             let source = Source::memory(&context, &replica, &log).with_state(&state, &log);
             let batches = match futures::poll!(pin!(last_call.over())) {
                 Poll::Ready(()) => Err(ApiError::shutting_down()),
-                Poll::Pending => cursor.step(source).map(|batches| batches.expect(COMPLETE)),
+                Poll::Pending => cursor.step_within(&allowance, source).await,
             };
-            message = batches
-                .map(|batches| ReadResponse { batches, ..ReadResponse::default() })
-                .map_err(ApiError::into_status);
+            (message, held) = match batches.map(|batches| batches.expect(COMPLETE)) {
+                Ok((batches, held)) => (Ok(ReadResponse { batches, ..Default::default() }), held),
+                Err(error) => (Err(error.into_status()), Held::default()),
+            };
         }
         // The caller may take any time to accept the last messages.
         drop((state, replica));
         let is_last = message.is_err() || cursor.done();
-        if sender.send(message).await.is_ok() && !is_last {
+        if sender.send((message, held)).await.is_ok() && !is_last {
             // The caller may have gone.
-            let _ = sender.send(Err(ended_for_space(cursor.next).into_status())).await;
+            let _ = sender
+                .send((Err(ended_for_space(cursor.next).into_status()), Held::default()))
+                .await;
         }
     });
-    Ok((stream_of(receiver), header))
+    Ok((Box::pin(receiver), header))
 }
 
 /// It is retryable, because only a new read finds out whether the records were deleted, archived or moved.

@@ -16,17 +16,17 @@ use quorate_state_machine::{
     table::after_prefix,
     types::Offset,
 };
-use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{
-    AHEAD, LogQuery, MAX_ANSWER_BYTES, check_running,
+    LogQuery, MAX_ANSWER_BYTES, check_running,
     cursor::{MESSAGE_BYTES, or_unlimited},
     header, view_of_log,
 };
 use crate::{
     api::{
         access::Credentials,
+        answers::{self, Allowance, Held},
         context::{Context, Deadline},
         errors::ApiError,
         forward,
@@ -121,12 +121,14 @@ pub(in crate::api) async fn get(
 }
 
 /// Where a scan continues.
+#[derive(Clone)]
 enum Next {
     Key { from: Vec<u8>, to: Option<Vec<u8>> },
     Offset(Offset),
     End,
 }
 
+#[derive(Clone)]
 struct Progress {
     next: Next,
     rows_left: u64,
@@ -173,6 +175,21 @@ impl Progress {
 
     fn is_done(&self) -> bool {
         matches!(self.next, Next::End) || self.rows_left == 0 || self.bytes_left == 0
+    }
+
+    /// Like [`Self::step`], but it waits until the message fits into the node's budget for answers.
+    async fn step_within(
+        &mut self,
+        allowance: &Allowance,
+        state: &ReadView,
+        log: &LogDescription,
+    ) -> Result<(Option<ScanTableResponse>, Held), ApiError> {
+        let before = self.clone();
+        let step = || {
+            self.clone_from(&before);
+            std::future::ready(runtime::in_place(|| self.step(state, log)))
+        };
+        allowance.make(step, |message| message.as_ref().map_or(0, decoded_bytes)).await
     }
 
     /// The next message. `None`: this step has found no rows, but a later one may. Reads from the disk.
@@ -227,6 +244,11 @@ impl Progress {
     }
 }
 
+/// Small rows take more memory than their encoding.
+fn decoded_bytes(message: &ScanTableResponse) -> usize {
+    message.encoded_len() + size_of_val(&message.rows[..])
+}
+
 /// Serves a scan. Fails before the stream starts if it can't be served as requested.
 pub(in crate::api) async fn scan(
     context: Arc<Context>,
@@ -247,7 +269,9 @@ pub(in crate::api) async fn scan(
         check_serves_keys(&log)?;
     }
     let replica = context.replicas.get(group)?;
-    let rows = runtime::in_place(|| progress.step(&view.state, &log))?.unwrap_or_default();
+    let allowance = Allowance::of(&context, &credentials);
+    let (rows, mut held) = progress.step_within(&allowance, &view.state, &log).await?;
+    let rows = rows.unwrap_or_default();
     let mut header = header(&context, group, &view.provenance, Some(&log));
     if planted::is("scan_offset_from_later_index") {
         runtime::sleep(Duration::from_millis(20)).await;
@@ -256,13 +280,13 @@ pub(in crate::api) async fn scan(
     }
     let first =
         ScanTableResponse { header: Some(header.clone()), reversed: request.reverse, ..rows };
-    let (sender, receiver) = mpsc::channel(AHEAD);
+    let (sender, receiver) = answers::channel();
     runtime::spawn(async move {
         let rest = async {
             let mut message = Some(first);
             loop {
                 if let Some(message) = message.take()
-                    && sender.send(Ok(message)).await.is_err()
+                    && sender.send((Ok(message), std::mem::take(&mut held))).await.is_err()
                 {
                     return Ok(());
                 }
@@ -270,7 +294,7 @@ pub(in crate::api) async fn scan(
                     return Ok(());
                 }
                 check_running(&context, &replica, &credentials, &request)?;
-                message = runtime::in_place(|| progress.step(&view.state, &log))?;
+                (message, held) = progress.step_within(&allowance, &view.state, &log).await?;
             }
         };
         let ended = tokio::select! {
@@ -281,10 +305,10 @@ pub(in crate::api) async fn scan(
         drop(view);
         if let Err(error) = ended {
             // The caller may have gone.
-            let _ = sender.send(Err(error.into_status())).await;
+            let _ = sender.send((Err(error.into_status()), Held::default())).await;
         }
     });
-    Ok((Box::pin(tokio_stream::wrappers::ReceiverStream::new(receiver)), header))
+    Ok((Box::pin(receiver), header))
 }
 
 fn too_slow() -> ApiError {

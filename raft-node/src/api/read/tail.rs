@@ -10,25 +10,25 @@ use quorate_state_machine::{
     outcome::LogDescription,
     types::{GroupId, Incarnation, LogName, LogPoint, Offset, ReadLevel},
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use super::{
-    AHEAD, Answers, LogQuery, Packings, any,
+    Answers, LogQuery, Packings, any,
     archive::{self, Archived, Opened, start_in_archive},
     check_running,
-    cursor::{Cursor, count_missed, start_of},
+    cursor::{Cursor, count_missed, size_of_batches, start_of},
     filter::Filter,
     header,
     outlet::{Outlet, Space},
     quiet::{self, Quiet},
     source::{COMPLETE, Source},
-    stream_of,
     table::check_is_table,
     view_of_log,
 };
 use crate::{
     api::{
         access::Credentials,
+        answers::{self, Allowance},
         context::{Context, Deadline},
         errors::ApiError,
         forward,
@@ -56,9 +56,11 @@ pub(in crate::api) async fn tail(
     request: TailRequest,
     deadline: Deadline,
 ) -> Result<Answers, ApiError> {
-    let (sender, receiver) = mpsc::channel(AHEAD);
-    let header = start(context, credentials, request, deadline, Outlet::Own(sender)).await?;
-    Ok((stream_of(receiver), header))
+    let (sender, receiver) = answers::channel();
+    let allowance = Allowance::of(&context, &credentials);
+    let outlet = Outlet::Own(sender);
+    let header = start(context, credentials, request, deadline, outlet, allowance).await?;
+    Ok((Box::pin(receiver), header))
 }
 
 /// Starts the task of an authorized tail, and returns its first header.
@@ -68,6 +70,7 @@ pub(super) async fn start(
     request: TailRequest,
     deadline: Deadline,
     outlet: Outlet,
+    allowance: Allowance,
 ) -> Result<ReadHeader, ApiError> {
     let (name, group) = context.locate(&request.log)?;
     if forward::requested(request.consistency.as_ref()) {
@@ -134,6 +137,7 @@ pub(super) async fn start(
         not_before_ms,
         filter,
         outlet,
+        allowance,
     };
     runtime::spawn(async move {
         let outlet = tail.outlet.clone();
@@ -162,6 +166,7 @@ struct Tail {
     not_before_ms: u64,
     filter: Option<Filter>,
     outlet: Outlet,
+    allowance: Allowance,
 }
 
 /// What follows a part of a tail.
@@ -331,16 +336,22 @@ impl Tail {
         last_header.elapsed() >= self.interval
     }
 
-    /// Like [`Cursor::step`], but reads nothing for a caller that wants no records.
-    fn step(
+    /// Waits for space and memory for the next message, and reads its batches, unless the caller wants no records.
+    /// `None`: the source does not have them.
+    async fn step(
         &self,
         cursor: &mut Cursor,
         source: Source<'_>,
-    ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
+    ) -> Result<Option<(Vec<wire::StoredBatch>, Space)>, ApiError> {
+        let mut space = self.outlet.reserve().await;
         if self.request.offsets_only {
             cursor.next = cursor.next.max(cursor.end);
         }
-        cursor.step(source)
+        let stepped = cursor.step_within(&self.allowance, source).await?;
+        self.check_running()?;
+        let Some((batches, held)) = stepped else { return Ok(None) };
+        space.held = held;
+        Ok(Some((batches, space)))
     }
 
     fn check_running(&self) -> Result<(), ApiError> {
@@ -357,12 +368,13 @@ impl Tail {
         header_due: bool,
         last_header: runtime::Instant,
     ) -> Result<Then, ApiError> {
-        let space = self.reserve().await?;
+        let mut space = self.reserve().await?;
         let header = header(&self.context, self.group, &view.provenance, Some(log));
         let applied = view.provenance.applied;
         drop(view);
         let batches = archived.step(&self.context, &self.credentials, log, cursor);
         let batches = batches.map_err(|error| error.decided_by(header.clone()))?;
+        space.held = self.allowance.hold(size_of_batches(&batches));
         let header = header_due.then_some(header);
         if !self.message(space, header, (batches, cursor.next), applied, log.incarnation).await? {
             return Ok(Then::End);
@@ -390,9 +402,9 @@ impl Tail {
         last_header: runtime::Instant,
     ) -> Result<Option<Then>, ApiError> {
         while header_due || !cursor.done() {
-            let space = self.reserve().await?;
             let source = Source::memory(&self.context, &self.replica, log);
-            let batches = self.step(cursor, source.with_state(&view.state, log))?.expect(COMPLETE);
+            let stepped = self.step(cursor, source.with_state(&view.state, log)).await?;
+            let (batches, space) = stepped.expect(COMPLETE);
             // Made after its records were read.
             let header =
                 header_due.then(|| header(&self.context, self.group, &view.provenance, Some(log)));
@@ -455,9 +467,8 @@ impl Tail {
                 if !self.outlet.has_credit() {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
                 }
-                let space = self.reserve().await?;
                 let source = Source::memory(&self.context, &self.replica, log);
-                let Some(batches) = self.step(cursor, source)? else {
+                let Some((batches, space)) = self.step(cursor, source).await? else {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
                 };
                 // The position is the head's: a batch is here before the group's applied point

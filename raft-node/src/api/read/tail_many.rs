@@ -30,6 +30,7 @@ use super::{
 use crate::{
     api::{
         access::Credentials,
+        answers::Allowance,
         context::{Context, Deadline},
         errors::ApiError,
         relay,
@@ -53,6 +54,7 @@ pub(in crate::api) fn tail_many(
         requests: RequestStream::new(requests, connection.backlog, context.stop.clone()),
         has_requests: true,
         quiet: QuietTails::new(context.clone(), credentials.clone()),
+        allowance: Allowance::of(&context, &credentials),
         context,
         credentials,
         slots: connection.tail_slots,
@@ -78,6 +80,7 @@ struct Tails {
     /// Whether the caller may send further requests.
     has_requests: bool,
     slots: TailSlots,
+    allowance: Allowance,
     by_tag: BTreeMap<u64, Arc<SharedOutlet>>,
     quiet: QuietTails,
     /// Tags only grow, so a late answer of a closed tail can't be taken for that of another.
@@ -183,8 +186,13 @@ impl Tails {
         let shared = Arc::new(SharedOutlet::new(tag, self.queue.clone(), slot));
         self.by_tag.insert(tag, shared.clone());
         let outlet = Outlet::Shared(shared);
-        let started =
-            admit(self.context.clone(), self.credentials.clone(), request, outlet.clone());
+        let started = admit(
+            self.context.clone(),
+            self.credentials.clone(),
+            request,
+            outlet.clone(),
+            self.allowance.clone(),
+        );
         runtime::spawn(async move {
             let started = tokio::select! {
                 biased;
@@ -219,6 +227,7 @@ async fn admit(
     credentials: Credentials,
     request: TailRequest,
     outlet: Outlet,
+    allowance: Allowance,
 ) -> Result<(), ApiError> {
     let deadline = Deadline::default_for_streams();
     context.access.admit(&context, &credentials, &request, deadline).await?;
@@ -228,7 +237,7 @@ async fn admit(
             "this node has no replica of group {group}, and TailMany is not relayed; call Tail"
         )));
     }
-    start(context, credentials, request, deadline, outlet).await.map(drop)
+    start(context, credentials, request, deadline, outlet, allowance).await.map(drop)
 }
 
 fn too_many_tails() -> ApiError {

@@ -145,7 +145,7 @@ async fn an_announced_length_holds_no_memory() {
 
 #[tokio::test(start_paused = true)]
 async fn the_largest_slow_upload_is_ended_when_its_memory_is_needed() {
-    let budget = Budget::of(MIB + FREE_BYTES);
+    let budget = Budget::of(MIB + 2 * FREE_BYTES);
     let (large, small) = (trickle(&budget, MIB - 1000), trickle(&budget, FREE_BYTES + 1));
     time::sleep(10 * SLOW).await;
     let _outside = send(&budget, MIB).await.unwrap();

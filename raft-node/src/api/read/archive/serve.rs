@@ -4,22 +4,21 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_proto::v1::{self as wire, ReadRequest, ReadResponse};
 use quorate_state_machine::{outcome::LogDescription, types::GroupId};
-use tokio::sync::mpsc;
-use tonic::Status;
 
 use super::{Archived, Opened, Start, open};
 use crate::{
     api::{
         access::Credentials,
+        answers::{self, Allowance, Held},
         context::{Context, Deadline},
         errors::ApiError,
         read::{
-            AHEAD, Answers, LogQuery, any, check_running,
-            cursor::Cursor,
+            Answers, LogQuery, any, check_running,
+            cursor::{Cursor, size_of_batches},
             header,
             serve::cursor_of,
             source::{COMPLETE, Source},
-            stream_of, view_of_log,
+            view_of_log,
         },
     },
     read::consistency::ConsistentView,
@@ -52,14 +51,14 @@ pub(in crate::api::read) async fn read(
     let batches = read.step(&view, &log)?;
     let header = header(context, group, &view.provenance, Some(&log));
     let first = ReadResponse { header: Some(header.clone()), batches, ..ReadResponse::default() };
-    let (sender, receiver) = mpsc::channel(AHEAD);
+    let (sender, receiver) = answers::channel();
     runtime::spawn(async move {
         if let Err(error) = read.run(first, log, &sender).await {
             // The caller may have gone.
-            let _ = sender.send(Err(error.into_status())).await;
+            let _ = sender.send((Err(error.into_status()), Held::default())).await;
         }
     });
-    Ok((stream_of(receiver), header))
+    Ok((Box::pin(receiver), header))
 }
 
 struct Read {
@@ -79,12 +78,14 @@ impl Read {
         &mut self,
         first: ReadResponse,
         mut log: LogDescription,
-        sender: &mpsc::Sender<Result<ReadResponse, Status>>,
+        sender: &answers::Sender<ReadResponse>,
     ) -> Result<(), ApiError> {
+        let allowance = Allowance::of(&self.context, &self.credentials);
         let mut message = first;
         loop {
             let is_empty = message.header.is_none() && message.batches.is_empty();
-            let is_gone = !is_empty && sender.send(Ok(message)).await.is_err();
+            let held = allowance.hold(size_of_batches(&message.batches));
+            let is_gone = !is_empty && sender.send((Ok(message), held)).await.is_err();
             if is_gone || self.cursor.done() {
                 return Ok(());
             }
