@@ -27,6 +27,7 @@ LONG_TESTS=(
   commands::a_comparison
   credentials::year::
   join::what_is_refused_says_what_to_do
+  kafka::churn::
   kill_points::death_at_every_step
   large::a_million_operations
   placement::plan::tests::a_hundred_nodes
@@ -243,6 +244,7 @@ stage_sdk_faults() {
 
 stage_kafka_clients() {
   with_programs services/kafka/clients/check.sh
+  with_programs services/kafka/clients/check.sh --next-to "${RELEASES[-1]}"
   with_programs services/kafka/clients/check.sh --own-suites
   local accepted=$TARGET_DIR/accepted-batches
   QUORATE_FUZZ_CASES=200000 QUORATE_FUZZ_ACCEPTED=$accepted run_tests --test all -- mutations::
@@ -250,7 +252,10 @@ stage_kafka_clients() {
   rm "$accepted"
 }
 
-stage_kafka_faults() { with_programs jepsen/kafka.sh; }
+stage_kafka_faults() {
+  with_programs jepsen/kafka.sh
+  with_programs jepsen/kafka.sh --next-to "${RELEASES[-1]}"
+}
 
 stage_browser() {
   with_programs ci/observe/page/check.sh --install --optional
@@ -291,7 +296,7 @@ stage_archive() {
 
 stage_sites() {
   build_tests
-  fault_suite sites --faults cut,kill-nodes,killed-switch,outbox,max-loss
+  fault_suite sites --faults cut,kill-nodes,killed-switch,drained-switch,outbox,max-loss
 }
 
 stage_recovery() {

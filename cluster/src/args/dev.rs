@@ -41,8 +41,8 @@ pub struct DevArgs {
     /// The port for Kafka clients [default: 9092]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
     pub kafka_port: Option<u16>,
-    /// Serve Kafka's transactions. The offsets in their Produce answers can be too low if a partition has
-    /// several writers, or after a retry
+    /// Serve Kafka's transactions. The offsets in their Produce answers can be too low, and they enter a partition in
+    /// the order of their commits, not in that of their records
     #[arg(long)]
     pub kafka_transactions: bool,
     /// The port for HTTP and the console [default: 7180]

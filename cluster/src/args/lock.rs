@@ -21,7 +21,8 @@ the processes that it has left behind are stopped, and the lock is released.
 If the lease can't be renewed, all its processes get SIGTERM after 70% of the lease, and SIGKILL \
 after 90%. They are also stopped if this program is killed or suspended.
 
-The lock is the log _locks/NAME. It needs the permissions read and fence, and create the first time.
+The lock is the log _locks/NAME, which is deleted when it has been unused for 25 minutes. It needs \
+the permissions read and fence. Below format level 15, it also needs create the first time.
 
 Exit codes: the command's own, 128 plus the signal that ended it, or
   1         the cluster refused or didn't answer; the command has not run

@@ -377,6 +377,18 @@ impl Cluster {
         text(&output.stdout)
     }
 
+    /// A client of the SDK with the same credentials as `quorate`.
+    pub fn client(&self) -> quorate_client::Client {
+        let builder = quorate_client::Client::builder().endpoints(self.endpoints.split(','));
+        let builder = match &self.credentials[..] {
+            [(_, ca), (_, certificate), (_, key)] => {
+                builder.ca_file(ca).certificate_files(certificate, key)
+            }
+            _ => builder,
+        };
+        builder.build().expect("valid options")
+    }
+
     /// The addresses of all nodes, separated by commas.
     pub fn endpoints(&self) -> &str {
         &self.endpoints

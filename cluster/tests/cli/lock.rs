@@ -6,6 +6,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
     cluster::{Cluster, Guard, text},
+    passing_time::{HOUR, Time},
+    sites::Site,
     terminal::terminal,
 };
 
@@ -88,6 +90,61 @@ fn tokens_rise_through_restores_and_deletions() {
         }
     }
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}
+
+fn has_lock(cluster: &Cluster) -> bool {
+    cluster.ok(&["log", "list", "_locks/"]).contains("_locks/job")
+}
+
+#[test]
+fn an_idle_lock_is_deleted_and_its_tokens_rise_in_a_restore_that_lacks_it() {
+    let mut cluster = Cluster::of(1);
+    let time = Time::of(&mut cluster);
+    let archive = cluster.path("archive").display().to_string();
+    let archive_once = || cluster.ok(&["archive", "run", "--to", &archive, "--once"]);
+    cluster.ok(&["log", "create", "orders"]);
+    let first = token(&cluster);
+    archive_once();
+    assert!(!cluster.ok(&["cursor", "list", "_locks/job"]).contains("_archive"));
+    time.skip(HOUR);
+    cluster.wait("the deletion", |cluster| !has_lock(cluster));
+    archive_once();
+    assert!(token(&cluster) > first);
+
+    let mut restored = Cluster::another(2);
+    restored.restart_in(time.variables());
+    let shown = restored.ok(&["restore", "--from", &archive, "--yes"]);
+    assert!(!shown.contains("_locks") && !has_lock(&restored), "{shown}");
+    assert!(token(&restored) > first);
+}
+
+#[test]
+fn a_mirror_follows_the_deletion_of_a_lock_but_does_not_copy_its_default_retention() {
+    let (mut eu, us) = Site::pair();
+    let time = Time::of(&mut eu.cluster);
+    token(&eu);
+    let _runner = us.mirror("dr", &eu, "_locks/*");
+    us.wait("the copy", has_lock);
+    let retention =
+        |site: &Site| site.json(&["log", "list", "_locks/"])["logs"][0]["retention"].take();
+    assert!(retention(&eu).is_object());
+    assert!(retention(&us).is_null(), "a site of 0.9.0 would delete the lock while it is held");
+    time.skip(HOUR);
+    us.wait("the deletion of the copy", |us| !has_lock(us));
+}
+
+#[test]
+fn a_refusal_names_all_permissions_of_a_lock() {
+    let cluster = Cluster::secured_as("0d5e0c41-7b1a-4f6e-8c39-5a2b7e91d4c3", 1);
+    cluster.ok(&["access", "add", "job", "--allow", "read:orders"]);
+    let file = cluster.path("job.token").display().to_string();
+    cluster.ok(&["access", "token", "job", "--save", &file]);
+    let words = ["--token-file", &file, "lock", "nightly", "--", "true"];
+    let refusal = cluster.fails(&words, 1);
+    let rule = "create,read,fence:_locks/nightly";
+    assert!(refusal.contains(rule) && !refusal.contains("view"), "{refusal}");
+    cluster.ok(&["access", "add", "job", "--allow", rule]);
+    cluster.ok(&words);
 }
 
 #[test]

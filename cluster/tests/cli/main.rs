@@ -28,6 +28,7 @@ mod moved_clock;
 mod no_planted_faults;
 mod outage;
 mod outbox;
+mod passing_time;
 mod placement_faults;
 mod placement_services;
 mod placement_status;

@@ -205,12 +205,15 @@ const MIXED: Delays = Delays { released_gateway: true, slow_commit: true, ..LONG
 const HASTY: Delays =
     Delays { client: Client::AbortsWhileAdding, closing: Closing::AtOnce, ..LONGER };
 
+/// It aborts in place of repeating its offsets.
+const ABORTING: Delays = Delays { client: Client::AbortsWithOffsetsUnanswered, ..LONGER };
+
 /// The end of a connection can be as late as its request.
 const UNCLOSED: Delays = Delays { closing: Closing::Whenever, ..LONGER };
 
 #[test]
 fn a_late_request_does_not_affect_a_later_transaction() {
-    for bounds in [LATE, LONGER, MIXED, HASTY] {
+    for bounds in [LATE, LONGER, MIXED, HASTY, ABORTING] {
         let done = bounds.checker().spawn_bfs().join();
         println!("{bounds:?}: {} states", done.unique_state_count());
         assert!(done.unique_state_count() > 1_000, "the search reached many states");
@@ -228,6 +231,7 @@ fn every_mistake_with_late_requests_has_a_counterexample() {
         (M::RepetitionDoesNotTakeOver, MIXED, delays::OWN_TRANSACTION),
         (M::AnyConnectionEnds, LONGER, delays::OWN_TRANSACTION),
         (M::AnyConnectionSendsOffsets, LONGER, delays::OWN_TRANSACTION),
+        (M::AbortKeepsTrust, ABORTING, delays::OWN_TRANSACTION),
         (M::HoldIgnoresClosing, LONGER, delays::OWN_TRANSACTION),
         (M::HoldOutlivesTransaction, LONGER, delays::OWN_TRANSACTION),
         (M::HoldIgnoresStaging, UNCLOSED, delays::NOT_WHILE_STAGING),
@@ -240,9 +244,8 @@ fn every_mistake_with_late_requests_has_a_counterexample() {
 /// These are the cases in which the manual claims no more than Kafka does.
 #[test]
 fn without_its_assumptions_a_late_request_can_affect_a_later_transaction() {
-    let aborts_after_offsets = Delays { client: Client::AbortsWithOffsetsUnanswered, ..HASTY };
     let aborts_before_closing = Delays { closing: Closing::WithinHold, ..HASTY };
-    for bounds in [UNCLOSED, aborts_after_offsets, aborts_before_closing] {
+    for bounds in [UNCLOSED, aborts_before_closing] {
         assert_counterexample(bounds, delays::OWN_TRANSACTION);
     }
     UNCLOSED.checker().spawn_bfs().join().assert_no_discovery(delays::NOT_WHILE_STAGING);

@@ -34,8 +34,9 @@ pub struct KafkaArgs {
     #[arg(long, value_name = "TIME", requires = "kafka", help_heading = "Kafka")]
     #[arg(value_parser = parse_session_timeout)]
     pub(crate) kafka_session_timeout: Option<Duration>,
-    /// Serve transactions, for exactly-once processing; give it to every gateway. The price: the offsets in a
-    /// transaction's Produce answers can be too low if a partition has several writers, or after a retry
+    /// Serve transactions, for exactly-once processing; give it to every gateway. Two things differ from Kafka: the
+    /// offsets in a transaction's Produce answers can be too low, and transactions enter a partition in the order of
+    /// their commits, not in that of their records
     #[arg(long, requires = "kafka", help_heading = "Kafka")]
     pub(crate) kafka_transactions: bool,
     /// Use TLS, with this certificate (PEM); quorate cert client NAME --address HOST issues one

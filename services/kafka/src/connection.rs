@@ -6,9 +6,10 @@ use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
+use quorate_budget::{Budget, Share};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
-    sync::{OwnedSemaphorePermit, mpsc, oneshot, watch},
+    sync::{mpsc, oneshot, watch},
     time,
 };
 
@@ -19,7 +20,7 @@ use crate::{
     produce::Pipeline,
     security::{self, Authenticated},
     transactions,
-    wire::{self, Budget, Closed, Frame, MAX_FRAME_BYTES, Outgoing, Request},
+    wire::{self, Closed, Frame, Lookahead, MAX_FRAME_BYTES, Outgoing, Request},
 };
 
 /// Requests that are read and not answered yet.
@@ -52,7 +53,7 @@ struct Unanswered {
     arrival: Arrival,
     answer: Answer,
     /// Memory that is released after the answer is written.
-    held: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
+    held: Arc<Mutex<Vec<Share>>>,
     /// Dropped after the answer is written.
     written: oneshot::Sender<()>,
 }
@@ -65,7 +66,7 @@ pub(crate) async fn serve(
 ) -> Result<(), Closed> {
     let mut stopping = shared.stopping.subscribe();
     let (input, mut output) = tokio::io::split(stream);
-    let mut input = BufReader::new(input);
+    let mut input = BufReader::new(Lookahead::new(input));
     let served = async {
         let Authenticated { login, first } = tokio::select! {
             done = security::authenticate(&mut input, &mut output, peer, shared) => done?,
@@ -73,7 +74,8 @@ pub(crate) async fn serve(
         };
         let (queue, unanswered) = mpsc::channel(MAX_UNANSWERED);
         let requests = Requests { caller: &login.caller, peer, shared, queue };
-        let mut writing = pin!(write_answers(&mut output, unanswered, &shared.gateway));
+        let mut writing =
+            pin!(write_answers(&mut output, unanswered, &shared.gateway, &login.caller));
         let read = tokio::select! {
             read = requests.read(&mut input, first) => read,
             failed = &mut writing => return failed,
@@ -103,10 +105,12 @@ struct Requests<'a> {
 impl Requests<'_> {
     async fn read(
         self,
-        input: &mut BufReader<impl AsyncRead + Unpin>,
+        input: &mut BufReader<Lookahead<impl AsyncRead + Unpin>>,
         mut first: Option<Frame>,
     ) -> Result<(), Closed> {
-        let (mut pipeline, budget) = (Pipeline::default(), &self.shared.budget);
+        let mut pipeline = Pipeline::default();
+        let tenant = &self.caller.tenant;
+        let account = tenant.account(&self.shared.budget);
         let mut stopping = self.shared.stopping.subscribe();
         let mut previous_written: Option<oneshot::Receiver<()>> = None;
         let mut previous_key = ApiKey::Produce;
@@ -114,19 +118,19 @@ impl Requests<'_> {
         loop {
             let slot = self.queue.reserve().await.map_err(|_| Closed::Gone)?;
             let buffered_bytes = input.buffer().len();
-            let Frame { bytes, mut share } = match first.take() {
+            let Frame { bytes, mut memory } = match first.take() {
                 Some(frame) => frame,
                 None => tokio::select! {
                     biased;
                     _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
-                    frame = Frame::read(input, budget, MAX_FRAME_BYTES, MAX_IDLE) => frame?,
+                    frame = Frame::read(input, &account, || tenant.pace(), MAX_FRAME_BYTES, MAX_IDLE) => frame?,
                 },
             };
             let frame_bytes = size_of::<u32>() + bytes.len();
             let request = Request::check(bytes)?;
             let arrival = self.shared.gateway.traffic.count_request(request.key, frame_bytes);
-            share.grow(budget, request.decoded_bytes).await;
-            let held = Arc::new(Mutex::new(share.permits));
+            memory.grow(request.decoded_bytes).await;
+            let held = Arc::new(Mutex::new(memory.into_shares()));
             let call = Call {
                 gateway: self.shared.gateway.clone(),
                 caller: self.caller.clone(),
@@ -158,10 +162,24 @@ impl Requests<'_> {
             };
             let (written, is_written) = oneshot::channel();
             slot.send(Unanswered { arrival, answer, held, written });
-            if matches!(key, ApiKey::Produce | ApiKey::ListOffsets) {
-                previous_written = Some(is_written);
-            } else {
-                is_written.await.unwrap_or_default();
+            match key {
+                ApiKey::Produce | ApiKey::ListOffsets => previous_written = Some(is_written),
+                // These must not take effect in a later transaction if their client has given up on them.
+                ApiKey::AddPartitionsToTxn
+                | ApiKey::AddOffsetsToTxn
+                | ApiKey::TxnOffsetCommit
+                | ApiKey::EndTxn => {
+                    let watching = async {
+                        input.get_mut().closed().await;
+                        connection.note_closed();
+                        std::future::pending().await
+                    };
+                    tokio::select! {
+                        written = is_written => written.unwrap_or_default(),
+                        () = watching => {}
+                    }
+                }
+                _ => is_written.await.unwrap_or_default(),
             }
         }
     }
@@ -179,11 +197,12 @@ async fn write_answers(
     output: &mut (impl AsyncWrite + Unpin),
     mut unanswered: mpsc::Receiver<Unanswered>,
     gateway: &Gateway,
+    caller: &Caller,
 ) -> Result<(), Closed> {
     while let Some(Unanswered { arrival, answer, held, written }) = unanswered.recv().await {
         let answer = answer.await?;
         let bytes = answer.pieces.iter().map(Bytes::len).sum();
-        answer.send(output, || gateway.fetcher.is_short_of_memory()).await?;
+        answer.send(output, || gateway.fetcher.is_short_of_memory(&caller.tenant)).await?;
         gateway.traffic.count_answer(arrival, bytes);
         drop((held, written));
     }

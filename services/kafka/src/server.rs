@@ -27,7 +27,7 @@ use crate::{
     start::{self, Joined},
     topics::maintain_defaults,
     transactions::{self, Transactions},
-    wire::{Budget, Closed},
+    wire::{self, Closed},
 };
 
 /// How soon readiness follows the lease.
@@ -126,7 +126,7 @@ pub fn run<'a>(
         let document = serde_json::json!({ "kafka": address.to_string(), "broker_id": broker_id });
         output.answer(&document, || format!("listening for Kafka clients on {address}\n"))?;
 
-        let budget = Budget::default();
+        let budget = wire::budget();
         let stopping = watch::Sender::new(false);
         let shared = Arc::new(Shared { gateway: gateway.clone(), budget, require_token, stopping });
         let reloading = async {
@@ -141,6 +141,7 @@ pub fn run<'a>(
             never = coordinate(&gateway) => match never {},
             never = maintain_defaults(&gateway) => match never {},
             never = gateway.health.follow(&gateway) => match never {},
+            never = keep_exclusive_names(&gateway) => match never {},
             never = reloading => match never {},
             never = follow_lease(&gateway) => match never {},
             never = lag::follow(&gateway) => match never {},

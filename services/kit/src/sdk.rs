@@ -5,6 +5,7 @@ mod waiting;
 
 use std::time::Duration;
 
+pub use errors::advice_to_allow;
 pub use waiting::Explainer;
 
 use quorate_client::{AccessToken, Client, ClientBuilder, Endpoint, Error, Route, Waiting};

@@ -14,6 +14,7 @@ use quorate_client::{
 };
 use quorate_proto::{
     patterns,
+    route::LOCK_PREFIX,
     v1::{RecordBatch, Row, StoredBatch},
 };
 
@@ -134,6 +135,8 @@ pub(crate) fn compare(
             });
         }
     }
+    // The old site has deleted idle locks, and the promoted one does that too.
+    forks.retain(|name, fork| !name.starts_with(LOCK_PREFIX) || fork.next_offset > 0);
     (lost, forks.into_keys().collect())
 }
 
@@ -355,7 +358,13 @@ mod tests {
             promoted_incarnation: 99,
         };
         let old = [("ahead", 1, 7, 9), ("equal", 2, 0, 4), ("new", 3, 0, 0), ("again", 5, 1, 2)];
-        let forks = [("ahead", 1, 5), ("equal", 2, 4), ("gone", 6, 1), ("again", 4, 8)];
+        let forks = [
+            ("ahead", 1, 5),
+            ("equal", 2, 4),
+            ("gone", 6, 1),
+            ("again", 4, 8),
+            ("_locks/idle", 7, 0),
+        ];
         let (lost, deletions) = compare(&old.map(log).into(), forks.map(fork).into(), Vec::new());
         let lost: Vec<_> = lost
             .iter()

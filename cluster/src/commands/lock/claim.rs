@@ -6,13 +6,15 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_client::{
-    Acknowledgement, ClaimOptions, Client, CursorMode, CursorPlace, Error, ErrorKind,
+    Acknowledgement, ClaimOptions, Client, CursorMode, CursorPlace, Error, ErrorKind, ErrorReason,
 };
 use quorate_kit::{
     detail::Detail,
     exit::{Exit, Failure},
     output::{Output, json_text},
+    sdk,
 };
+use quorate_proto::route::LOCK_PREFIX;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::watch,
@@ -22,7 +24,6 @@ use tokio::{
 use super::lease::{self, Lease};
 use crate::{args::LockArgs, commands::consume::worker_name};
 
-const LOG_PREFIX: &str = "_locks/";
 const CURSOR: &str = "lock";
 
 /// The pause between two attempts. Each attempt is an entry in the Raft log.
@@ -64,6 +65,10 @@ fn is_transient(error: &Error) -> bool {
     error.is_retryable() || error.kind() == ErrorKind::Deadline
 }
 
+fn is_deleted(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::LogRecreated)
+}
+
 impl<'a> Lock<'a> {
     pub fn new(client: Client, args: &'a LockArgs) -> Self {
         let options = ClaimOptions {
@@ -72,13 +77,14 @@ impl<'a> Lock<'a> {
             create: Some((CursorMode::Ordered, CursorPlace::Oldest)),
             ..ClaimOptions::default()
         };
-        Self { client, args, log: format!("{LOG_PREFIX}{}", args.name), options, claim: None }
+        Self { client, args, log: format!("{LOCK_PREFIX}{}", args.name), options, claim: None }
     }
 
     /// Waits for the lock. Once the cluster has answered, it also waits out outages.
     pub async fn acquire(&mut self, output: Output) -> Result<Box<Held>, Failure> {
         let began = Instant::now();
         let mut is_waiting = false;
+        let mut was_deleted = false;
         loop {
             let attempt = self.attempt().await;
             let left = self.args.wait.unwrap_or(Duration::MAX).saturating_sub(began.elapsed());
@@ -96,6 +102,11 @@ impl<'a> Lock<'a> {
                     }
                     is_waiting = true;
                 }
+                // The cluster has just deleted the idle lock, so the next attempt creates it again.
+                Err(error) if is_deleted(&error) && !was_deleted => {
+                    was_deleted = true;
+                    continue;
+                }
                 Err(error) if is_waiting && is_transient(&error) && !left.is_zero() => {}
                 Err(error) => return Err(self.not_acquired(error)),
             }
@@ -106,9 +117,19 @@ impl<'a> Lock<'a> {
     /// Whatever the failed request has done, the command has not run.
     fn not_acquired(&self, error: Error) -> Failure {
         let detail = Detail::from(&error).without_effect();
-        let failure = Failure::from(error).at(format!("can't take the lock {:?}", self.args.name));
+        let failure = self.lacks_permission(&error).unwrap_or_else(|| Failure::from(error));
+        let failure = failure.at(format!("can't take the lock {:?}", self.args.name));
         let advice = failure.advice.filter(|_| failure.exit == Exit::Refused);
         Failure { what: failure.what, advice, exit: Exit::Refused, detail }
+    }
+
+    /// A node names only the permission for the one call that it has refused.
+    fn lacks_permission(&self, error: &Error) -> Option<Failure> {
+        let ErrorReason::MissingRule { principal, .. } = error.reason()? else { return None };
+        let log = &self.log;
+        let what = format!("{principal:?} needs the actions create, read and fence on log {log:?}");
+        let advice = sdk::advice_to_allow(principal, &format!("create,read,fence:{log}"));
+        Some(Failure::refused(what).advise(advice))
     }
 
     async fn attempt(&mut self) -> Result<Attempt, Error> {

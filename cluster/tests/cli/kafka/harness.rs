@@ -111,6 +111,12 @@ impl Connection {
     /// Sends a request that gets no answer.
     #[track_caller]
     pub fn send_unanswered<R: Request>(&mut self, version: i16, request: &R) {
+        let frame = self.frame(version, request);
+        self.stream.write_all(&frame).expect("the connection is open");
+    }
+
+    /// The bytes of the next request.
+    pub fn frame<R: Request>(&mut self, version: i16, request: &R) -> Vec<u8> {
         self.sent += 1;
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
@@ -120,7 +126,7 @@ impl Connection {
         let mut body = BytesMut::new();
         header.encode(&mut body, R::header_version(version)).expect("a valid header");
         request.encode(&mut body, version).expect("a valid request");
-        self.send_frame(&body);
+        [&(body.len() as u32).to_be_bytes(), &body[..]].concat()
     }
 
     #[track_caller]

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::harness::Gateway;
 use crate::{
     cluster::{Cluster, TIMEOUT},
+    passing_time::{HOUR, MINUTE, Time},
     placement_status::page,
     sites::block_on,
 };
@@ -52,6 +53,32 @@ fn a_gateway_that_was_shut_down_leaves_the_page_until_it_returns() {
     wait_for("the gateway is back", listed(true));
     drop(gateway);
     wait_for("a crash is shown again", listed(false));
+}
+
+#[test]
+fn a_gateway_that_does_not_return_is_forgotten_after_an_hour() {
+    let mut cluster = Cluster::of(1);
+    let time = Time::of(&mut cluster);
+    let [first, second, third] = [(); 3].map(|()| Gateway::start(&cluster, &[]));
+    let listed = |cluster: &Cluster| page(cluster, 1)["kafka_gateways"].as_array().unwrap().len();
+    let cursors = |cluster: &Cluster| {
+        let all = cluster.json(&["cursor", "list", "_kafka/brokers"]);
+        let names = all["cursors"].as_array().unwrap().iter().map(|cursor| &cursor["name"]);
+        names.map(|name| name.as_str().unwrap()).collect::<Vec<_>>().join(" ")
+    };
+    drop(first);
+    cluster
+        .wait("the others to notice", |_| [&second, &third].map(|it| it.brokers().len()) == [2, 2]);
+    assert_eq!(listed(&cluster), 3);
+    time.skip(HOUR + MINUTE);
+    cluster.wait("the deletion", |cluster| cursors(cluster) == "2 3 options-2 options-3");
+    cluster.wait("the page to have the others", |cluster| listed(cluster) == 2);
+
+    // No gateway is left to delete these.
+    drop([second, third]);
+    time.skip(HOUR + MINUTE);
+    cluster.wait("an empty list", |cluster| listed(cluster) == 0);
+    cluster.wait("no services", |cluster| !cluster.ok(&["status"]).contains("kafka"));
 }
 
 #[test]

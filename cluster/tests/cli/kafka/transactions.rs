@@ -1,25 +1,31 @@
 //! Kafka's transactions. `quorate read` shows what has been published.
 
 pub mod client;
+mod decided;
 mod faults;
 mod groups;
 mod limits;
+mod orphans;
 mod sequences;
 mod sites;
+mod switch;
+
+use std::net::Shutdown;
 
 use kafka_protocol::{
-    ResponseError::*,
+    ResponseError::{self, *},
     messages::{
         DescribeProducersRequest, FindCoordinatorRequest, ListTransactionsRequest,
         describe_producers_request::TopicRequest,
     },
+    protocol::Request,
 };
 
 use self::client::{LONG_MS, Producer};
 use super::{
     fetch,
     groups::client::{Member, TOPIC, result},
-    harness::{Gateway, text, topic},
+    harness::{Connection, Gateway, text, topic},
     security::log_in,
 };
 use crate::{cluster::Cluster, placement_services::group_of};
@@ -157,54 +163,61 @@ fn a_new_epoch_or_a_timeout_aborts_the_transaction_and_fences_its_producer() {
     assert_eq!(next.add(&BOTH), Err(InvalidProducerIdMapping));
 }
 
+/// Sends a request and closes the connection, as a client does that gives up. Returns the answer's error.
+fn give_up_on<R: Request>(
+    mut connection: Connection,
+    request: &R,
+    code: impl Fn(R::Response) -> i16,
+) -> Result<(), ResponseError> {
+    connection.send(3, request);
+    connection.stream.shutdown(Shutdown::Write).unwrap();
+    result(code(connection.receive::<R>()))
+}
+
 #[test]
-fn a_late_request_on_an_abandoned_connection_does_not_end_the_next_transaction() {
+fn a_late_request_on_an_abandoned_connection_does_not_affect_the_next_transaction() {
     let cluster = Cluster::of(1);
     let gateway = start(&cluster);
     let mut abandoned = Producer::start(gateway.connect(), "copier");
+    let tool = Member::new(gateway.connect(), "readers");
     abandoned.write(&["out"], "first");
+    abandoned.send_offset(&tool, 0, 1).unwrap();
     abandoned.commit().unwrap();
     // The producer has missed that answer, and its repetition on the same connection is delayed.
     let mut producer = abandoned.on(gateway.connect());
     producer.commit().unwrap();
 
     producer.write(&["out"], "half");
-    let late = abandoned.connection.call(3, &abandoned.end_request(true));
-    assert_eq!(result(late.error_code), Err(CoordinatorLoadInProgress));
+    producer.add_group(&tool).unwrap();
+    let end = producer.end_request(true);
+    let late = give_up_on(abandoned.connection, &end, |answer| answer.error_code);
+    assert_eq!(late, Err(CoordinatorLoadInProgress));
+    let offset = producer.offset_request(&tool, 0, 0);
+    let late =
+        give_up_on(gateway.connect(), &offset, |answer| answer.topics[0].partitions[0].error_code);
+    assert_eq!(late, Err(CoordinatorLoadInProgress));
     assert_eq!(producer.state(), "Ongoing");
     producer.abort().unwrap();
     assert_eq!(values(&cluster, "out"), "first");
-
-    // After an abort, a TxnOffsetCommit may still be on its way.
-    let tool = Member::new(gateway.connect(), "readers");
-    producer.send_offset(&tool, 0, 1).unwrap();
-    producer.abort().unwrap();
-    producer.add_group(&tool).unwrap();
-    let late = producer.connection.call(3, &producer.offset_request(&tool, 0, 1));
-    assert_eq!(result(late.topics[0].partitions[0].error_code), Err(CoordinatorLoadInProgress));
 }
 
 #[test]
-fn a_client_that_never_reuses_a_connection_works_with_an_epoch_for_each_transaction() {
+fn a_client_that_never_repeats_a_request_or_reuses_a_connection_works_through_aborts() {
     let cluster = Cluster::of(1);
     let gateway = start(&cluster);
-    let mut producer = Producer::new(gateway.connect(), "copier");
-    let abort_once = |producer: &Producer| {
-        result(gateway.connect().call(3, &producer.end_request(false)).error_code)
-    };
-    for _ in 0..2 {
-        producer.init(LONG_MS).unwrap();
-        producer.write(&["out"], "first in its epoch");
-        cluster.wait("the abort", |_| match abort_once(&producer) {
-            Err(CoordinatorNotAvailable) => false,
-            answer => answer.map(|()| true).unwrap(),
-        });
+    let mut producer = Producer::start(gateway.connect(), "copier");
+    let mut tool = Member::new(gateway.connect(), "readers");
+    // The group's log has been loaded after this.
+    assert_eq!(tool.offset(), -1);
+    for (offset, commit) in [(1, true), (2, false), (3, true)] {
+        producer.write(&["out"], &offset.to_string());
+        producer.add_group(&tool).unwrap();
+        let sent = gateway.connect().call(3, &producer.offset_request(&tool, 0, offset));
+        assert_eq!(result(sent.topics[0].partitions[0].error_code), Ok(()));
+        let ended = gateway.connect().call(3, &producer.end_request(commit));
+        assert_eq!(result(ended.error_code), Ok(()));
     }
-    let advice = "must call InitProducerId before each transaction";
-    assert!(!has_printed(&gateway, advice));
-    producer.write(&["out"], "second in its epoch");
-    assert_eq!(abort_once(&producer), Err(CoordinatorLoadInProgress));
-    gateway.await_line(advice);
+    assert_eq!((values(&cluster, "out").as_str(), tool.offset()), ("1 3", 3));
 }
 
 #[test]
@@ -223,6 +236,7 @@ fn what_would_block_a_commit_is_refused_before_the_decision() {
     assert_eq!(results, errors.map(Err));
     assert_eq!(producer.state(), "Empty");
     gateway.await_line("can't write to full, because it is full");
+    assert_eq!(producer.abort(), Ok(()), "librdkafka aborts although no transaction has begun");
 
     producer.add(&["keyed", TOPIC]).unwrap();
     assert_eq!(producer.produce("keyed", &["without a key"]), Err(InvalidRecord));
@@ -312,7 +326,7 @@ fn tools_see_transactions_and_their_partitions() {
 }
 
 #[test]
-fn a_secured_cluster_with_several_groups_publishes_with_the_producers_permissions() {
+fn a_secured_cluster_with_several_groups_checks_the_producers_permissions() {
     let cluster = Cluster::secured_as("7d1c3b52-0a9e-4f6b-8c27-5e4a9b1d6f30", 1);
     cluster.ok(&["group", "split", "--until", "4"]);
     cluster.ok(&["topic", "create", "out", "--partitions", "6"]);
@@ -356,13 +370,13 @@ fn a_secured_cluster_with_several_groups_publishes_with_the_producers_permission
     assert_eq!(consumer.offset(), 7);
     await_cleanup(&cluster, &logs);
 
-    // A revocation stops publishing too.
+    // A revocation holds at once for a transaction that is not decided yet.
     producer.write(&logs, "second");
     cluster.ok(&["access", "add", "billing", "--only", "--allow", reads]);
-    producer.connection.send(3, &producer.end_request(true));
-    cluster.wait("the report", |_| has_printed(&gateway, "the commit of \"copier\" is waiting"));
+    assert_eq!(producer.commit(), Err(TransactionalIdAuthorizationFailed));
+    assert_eq!(producer.produce("out", &["third"]), Err(TopicAuthorizationFailed));
     assert_eq!(values(&cluster, "out"), "first");
     cluster.ok(&["access", "add", "billing", "--allow", appends]);
-    producer.on(connect("billing")).commit().unwrap();
+    producer.commit().unwrap();
     assert_eq!(logs.map(|log| values(&cluster, log)), ["first second"; 6]);
 }

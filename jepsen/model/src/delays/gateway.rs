@@ -2,6 +2,8 @@
 
 use super::{Answer, Closing, Delays, Kind, Mistake, Phase, Request, Row, Socket, State, producer};
 
+const NO_CONNECTION: usize = usize::MAX;
+
 /// What a request had read when its hold began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Held {
@@ -144,7 +146,12 @@ impl Delays {
 
     fn end(&self, seen: Row, at: usize, commit: bool, held: Option<Held>, now: Held) -> Verdict {
         let phase = if commit { Phase::Committed } else { Phase::Aborted };
-        let ended = Verdict::Write(Row { phase, ending: Some(at), ..seen });
+        let distrusts_offsets = self.offsets
+            && !commit
+            && seen.phase == Phase::Open
+            && self.mistake != Mistake::AbortKeepsTrust;
+        let offsets = if distrusts_offsets { Some(NO_CONNECTION) } else { seen.offsets };
+        let ended = Verdict::Write(Row { phase, ending: Some(at), offsets, ..seen });
         if seen.phase != Phase::Open {
             return match self.mistake {
                 _ if seen.phase != phase => Verdict::Answer(Answer::Refused),

@@ -48,6 +48,8 @@ pub enum Mistake {
     AnyConnectionEnds,
     /// TxnOffsetCommit is never held.
     AnyConnectionSendsOffsets,
+    /// A connection stays trusted with TxnOffsetCommit after an abort.
+    AbortKeepsTrust,
     /// A held request takes effect although its connection has ended.
     HoldIgnoresClosing,
     /// A held request takes effect in whichever transaction is open afterwards.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use futures::StreamExt;
 use quorate_archive::{Archive, Chain, Damage, Error, Point, Salvaged, Span, planted};
 use quorate_kit::exit::Failure;
+use quorate_proto::route::LOCK_PREFIX;
 
 use super::{
     RestoreArgs,
@@ -228,7 +229,8 @@ impl Archived {
             let cut_short = logs.values().filter(|log| {
                 let later = next.log(&log.info.name);
                 let later = later.filter(|later| later.info.incarnation == log.info.incarnation);
-                later.is_none_or(|later| later.contiguous_from > log.offsets.end)
+                let is_idle_lock = log.info.name.starts_with(LOCK_PREFIX) && log.offsets.end == 0;
+                later.map_or(!is_idle_lock, |later| later.contiguous_from > log.offsets.end)
             });
             let cut_short: Vec<&String> = cut_short.map(|log| &log.info.name).collect();
             if !cut_short.is_empty() {

@@ -23,6 +23,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::{
     Address, Broker, Brokers,
+    absences::Absences,
     options::{Options, cursor_name},
     outage::Outage,
 };
@@ -37,6 +38,7 @@ const LIST_EVERY: Duration = Duration::from_millis(500);
 /// A lease with less time left than this has missed a renewal.
 const OVERDUE: Duration = Duration::from_secs(3);
 const _: () = assert!(RENEW_EVERY.as_millis() + OVERDUE.as_millis() < RELIABLE.as_millis());
+const FORGET_EVERY: Duration = Duration::from_secs(1);
 /// From this many ids on, a new gateway takes the id of one that is down.
 const MAX_IDS: usize = 100;
 
@@ -51,7 +53,7 @@ fn worker(address: &[u8]) -> String {
     format!("gateway {:016x}", xxh3_64(address))
 }
 
-fn is_held(cursor: &CursorInfo) -> bool {
+pub(super) fn is_held(cursor: &CursorInfo) -> bool {
     cursor.claims.iter().any(|claim| claim.lease_left_ms > 0)
 }
 
@@ -84,6 +86,7 @@ pub(super) struct Lease {
     /// The claim, and the boot time until which it is certainly live.
     held: Mutex<Option<(Acknowledgement, Duration)>>,
     outage: Mutex<Outage>,
+    absences: Mutex<Absences>,
     /// The gateway has started during an outage, and has not had a lease yet.
     is_awaited: AtomicBool,
     /// The operator has chosen the id.
@@ -267,6 +270,7 @@ impl Brokers {
             published_for: Mutex::default(),
             held: Mutex::default(),
             outage: Mutex::default(),
+            absences: Mutex::default(),
             is_awaited: suspended.is_some().into(),
             is_id_given,
         };
@@ -299,6 +303,7 @@ impl Brokers {
     pub fn move_to(&self, site: &Client) {
         *self.lease.client.lock() = site.with_timeout(RELIABLE);
         *self.lease.published_for.lock() = None;
+        *self.lease.absences.lock() = Absences::default();
         *self.moved.lock() = Some(time::Instant::now());
     }
 
@@ -326,6 +331,7 @@ impl Brokers {
     }
 
     fn adopt(&self, cursors: &[CursorInfo]) {
+        self.lease.absences.lock().note(cursors, time::Instant::now());
         let mut live: Vec<Broker> = cursors.iter().filter_map(live_broker).collect();
         let others = live.iter().map(|broker| broker.id).filter(|id| *id != self.own_id());
         *self.others.lock() = others.map(|id| (id, Options::of(id, cursors))).collect();
@@ -389,7 +395,48 @@ impl Brokers {
             never = listing => never,
             never = self.lease.watch_for_outage() => never,
             never = self.watch_neighbours(service) => never,
+            never = self.keep_forgetting(service) => never,
         }
+    }
+
+    /// The controller deletes the cursors of the gateways that have been away for long.
+    async fn keep_forgetting(&self, service: &Service) -> Infallible {
+        loop {
+            time::sleep(FORGET_EVERY).await;
+            if !self.has_lease() || self.controller() != self.own_id() {
+                continue;
+            }
+            let overdue = self.lease.absences.lock().take_overdue(time::Instant::now());
+            for id in overdue.into_iter().filter(|id| *id != self.own_id()) {
+                match self.forget(id).await {
+                    Ok(true) => tracing::info!("forgot broker {id}, which has not returned"),
+                    Ok(false) => {}
+                    Err(error) => service.report(&format!(
+                        "can't forget broker {id}, which has not returned; retrying later: {}",
+                        error.message()
+                    )),
+                }
+            }
+        }
+    }
+
+    /// `false`: a gateway has just taken the id.
+    async fn forget(&self, id: i32) -> Result<bool, Error> {
+        let client = self.lease.client();
+        let cursor = id.to_string();
+        // The claim keeps a gateway from taking the id while its cursors are being deleted.
+        let options = ClaimOptions {
+            worker: format!("broker {}, to delete it", self.own_id()),
+            lease: LEASE,
+            create: self.lease.options.create,
+            ..ClaimOptions::default()
+        };
+        if client.claim(LOG, &cursor, &options).await?.claim.is_none() {
+            return Ok(false);
+        }
+        client.delete_cursor(LOG, &cursor_name(id)).await?;
+        client.delete_cursor(LOG, &cursor).await?;
+        Ok(true)
     }
 
     /// Ends the lease of a gateway that has died. `false`: it had ended already.
@@ -410,7 +457,7 @@ impl Brokers {
     }
 
     /// Ends the lease, so that the other gateways take over without waiting for it. The lease's
-    /// cursor stays, so that the gateway gets the same id when it returns.
+    /// cursor stays, so that the gateway gets the same id if it returns soon.
     pub async fn leave(&self) -> Result<(), Error> {
         // After a lapse, another gateway may have the id.
         let has_id = self.lease.is_live();

@@ -1,6 +1,7 @@
 //! The gateways that are alive, and which of them has a partition or a group. Every gateway serves every partition,
 //! and groups are fenced in the cluster, so a stale view costs a client at most a retry.
 
+mod absences;
 mod health;
 mod lease;
 mod neighbours;
@@ -113,6 +114,12 @@ impl Brokers {
     /// Whether a live gateway may be of version 0.8.0.
     pub fn has_old_gateway(&self) -> bool {
         self.others.lock().iter().any(|(_, options)| options.is_none())
+    }
+
+    /// Whether a live gateway may be of version 0.9.0 or earlier.
+    pub fn has_released_gateway(&self) -> bool {
+        let others = self.others.lock();
+        others.iter().any(|(_, options)| !options.as_ref().is_some_and(|it| it.lists_zones))
     }
 
     /// The live gateways with their zones.

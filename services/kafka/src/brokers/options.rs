@@ -39,8 +39,15 @@ impl Stored {
     }
 }
 
+const CURSOR_PREFIX: &str = "options-";
+
 pub(super) fn cursor_name(id: i32) -> String {
-    format!("options-{id}")
+    format!("{CURSOR_PREFIX}{id}")
+}
+
+/// The inverse of [`cursor_name`].
+pub(super) fn id_of_cursor(name: &str) -> Option<i32> {
+    name.strip_prefix(CURSOR_PREFIX)?.parse().ok()
 }
 
 impl Options {

@@ -17,7 +17,7 @@ fn invalid(message: impl Into<String>) -> Refusal {
 
 /// Checks a whole batch, and converts it into one or more [pieces](super::split). `scratch` takes the decompressed
 /// records: if they need more, the batch is refused with `MESSAGE_TOO_LARGE`. A compressed batch also keeps its
-/// compressed form, if consumers can get that verbatim.
+/// compressed form, if consumers can get that verbatim. Otherwise its pieces are compressed again.
 pub(crate) fn decode(
     batch: &[u8],
     rules: Rules,
@@ -69,7 +69,7 @@ fn convert(
         return Ok(Ok(pieces));
     }
     let codec = rules.stored_codec(header);
-    if codec != UNCOMPRESSED && (!is_whole || rules.recompresses(header)) {
+    if codec != UNCOMPRESSED {
         return Ok(pieces.into_iter().map(|piece| compressed(piece, codec)).collect());
     }
     if header.codec() == UNCOMPRESSED || rules.codec == Some(UNCOMPRESSED) {

@@ -333,25 +333,26 @@ fn the_writer_starts_another_batch_where_the_format_requires_it() {
 }
 
 #[test]
-fn a_compressed_batch_is_kept_unless_consumers_need_it_converted() {
+fn a_compressed_batch_stays_compressed_unless_its_topic_stores_plain_batches() {
     let record = Record { key: Some(b"k".to_vec()), ..value(vec![b'a'; 2000]) };
     let uncompressed = plain(&[record.clone(), record]);
     let any = Rules::default();
     assert_eq!(decoded(&uncompressed, any).unwrap().sent_bytes(), None);
     for form in 1..FORMS {
         let sent = compressed(&uncompressed, form);
-        let has_linked_blocks = form == 5;
-        let cases = [
-            (any, !has_linked_blocks),
-            (Rules { table: true, ..any }, false),
-            (Rules { log_append_time: true, ..any }, false),
-        ];
-        for (rules, is_kept) in cases {
+        for rules in [Rules { table: true, ..any }, Rules { log_append_time: true, ..any }] {
             let batch = decoded(&sent, rules).unwrap();
             assert_eq!(batch.sent_bytes(), Some(sent.len() as u32));
-            let unpacked = batch.packed().map(|packed| packed.unpack().unwrap());
-            assert_eq!(unpacked.as_ref(), is_kept.then_some(batch.bytes()), "form {form}");
+            assert!(batch.packed().is_none(), "form {form}");
         }
+        let batch = decoded(&sent, any).unwrap();
+        let packed = batch.packed().expect("consumers get it compressed");
+        assert_eq!(&packed.unpack().unwrap(), batch.bytes(), "form {form}");
+        assert_eq!(batch.sent_bytes(), Some(packed.bytes.len() as u32));
+        assert_eq!(Header::of(&packed.bytes).unwrap().codec(), Header::of(&sent).unwrap().codec());
+        let has_linked_blocks = form == 5;
+        let is_verbatim = packed.bytes[HEADER_BYTES..] == sent[HEADER_BYTES..];
+        assert_eq!(is_verbatim, !has_linked_blocks, "form {form}");
     }
 }
 

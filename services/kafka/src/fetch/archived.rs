@@ -96,7 +96,7 @@ async fn first_offset(read: Read) -> Result<u64, Refusal> {
 
 /// The first readable offset from `from` on.
 pub(super) async fn earliest(call: &Call, log: &Log, from: u64) -> Result<u64, Refusal> {
-    let _share = call.gateway.fetcher.memory.reserve(4 * MIB).await;
+    let _share = call.gateway.fetcher.memory.of(&call.caller.tenant).reserve(4 * MIB).await;
     first_offset(log.read().from_offset(from)).await
 }
 
@@ -109,7 +109,7 @@ pub(super) async fn search(
     wanted_ms: i64,
 ) -> Result<Option<Found>, Refusal> {
     let deadline = Instant::now() + SEARCH_FOR;
-    let _share = call.gateway.fetcher.memory.reserve(4 * MIB).await;
+    let _share = call.gateway.fetcher.memory.of(&call.caller.tenant).reserve(4 * MIB).await;
     let margin_ms = if log.partition.rules.log_append_time { 0 } else { CLOCK_MARGIN_MS };
     let since_ms = wanted_ms.unsigned_abs().saturating_sub(margin_ms);
     let mut next = first_offset(log.read().from_timestamp_ms(since_ms)).await?;

@@ -40,7 +40,7 @@ pub(super) async fn gather(
     requested_bytes: usize,
     freshness: Freshness,
 ) -> Gathered {
-    let memory = &call.gateway.fetcher.memory;
+    let memory = &call.gateway.fetcher.memory.of(&call.caller.tenant);
     let max_bytes = requested_bytes.min(memory.answer_bytes());
     let deadline = Instant::now() + STEP_TIMEOUT;
     let mut pending = Vec::new();
@@ -66,7 +66,7 @@ pub(super) async fn gather(
             let wait_until = (planned == 0).then_some(deadline);
             let Some(plan) = plan(slot, limit, freshness, memory, wait_until).await else { break };
             let Some(slot) = pending.next() else { break };
-            planned += plan.share.num_permits();
+            planned += plan.share.bytes();
             wave.push(async move {
                 let Planned { kept, limit, share } = plan;
                 let chunk = match kept {

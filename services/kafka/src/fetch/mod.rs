@@ -58,14 +58,14 @@ const CONCURRENT_CHECKS: usize = 256;
 pub(crate) struct Fetcher {
     watches: watch::Watches,
     gaps: archived::Gaps,
-    memory: memory::Memory,
+    memory: memory::Budgets,
     sessions: sessions::Sessions,
     stalls: stalls::Stalls,
 }
 
 impl Fetcher {
-    pub fn is_short_of_memory(&self) -> bool {
-        self.memory.is_scarce()
+    pub fn is_short_of_memory(&self, tenant: &crate::security::Tenant) -> bool {
+        self.memory.of(tenant).is_scarce()
     }
 
     /// Stops serving the records below `start` from memory, even before the log's tails report the trim.

@@ -249,7 +249,7 @@ async fn search(
 ) -> Result<Option<Found>, Refusal> {
     let mut searched = 0;
     loop {
-        let _share = call.gateway.fetcher.memory.reserve(4 * MIB).await;
+        let _share = call.gateway.fetcher.memory.of(&call.caller.tenant).reserve(4 * MIB).await;
         // Rows have no index by time.
         if log.earliest(bounds).max(searched) < bounds.start {
             let page = Page::read(log, searched, MIB).await?;

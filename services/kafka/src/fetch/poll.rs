@@ -150,7 +150,7 @@ fn answer(call: &Call, slot: &mut Slot, max_bytes: usize) -> Option<Part> {
         Source::Watched(log, watch) => {
             if let Some((chunk, share)) = chunk {
                 if chunk.next < chunk.bounds.end {
-                    let memory = &call.gateway.fetcher.memory;
+                    let memory = &call.gateway.fetcher.memory.of(&call.caller.tenant);
                     watch.read_ahead(log, chunk.next, slot.limit_within(max_bytes), memory);
                 } else {
                     watch.note_consumer_at_end();

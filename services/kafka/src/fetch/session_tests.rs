@@ -117,6 +117,7 @@ impl Watched {
         let client = Client::builder().endpoints([address.as_str()]).build().unwrap();
         let caller = Caller {
             id: OWNER,
+            tenant: Default::default(),
             client,
             principal: String::new(),
             administrator: true,

@@ -7,7 +7,10 @@
 use std::{
     collections::{HashMap, VecDeque},
     future::pending,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicI32, Ordering},
+    },
 };
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -23,6 +26,9 @@ use crate::{
 
 /// Maximum number of lanes of a connection whose last failure is remembered. Clients choose the keys.
 const MAX_FAILED: usize = 4096;
+
+/// Clients send nothing for as long as an answer tells them to, and give up on a request after 30 s.
+const MAX_THROTTLE_MS: i32 = 10_000;
 
 /// A connection without batches keeps the capacity for this many lanes.
 const SPARE_LANES: usize = 64;
@@ -46,11 +52,30 @@ pub(super) enum Key {
     },
 }
 
+/// The longest pause that a rate quota has imposed on a connection since its last answer.
+#[derive(Clone, Default)]
+pub(super) struct Throttle(Arc<AtomicI32>);
+
+impl Throttle {
+    fn note(&self, error: &Error) {
+        if matches!(error.limit(), Some(("appends_per_s" | "bytes_per_s", _))) {
+            let pause_ms = i32::try_from(error.retry_after().as_millis()).unwrap_or(i32::MAX);
+            self.0.fetch_max(pause_ms.min(MAX_THROTTLE_MS), Ordering::Relaxed);
+        }
+    }
+
+    /// For `throttle_time_ms`.
+    pub fn take_ms(&self) -> i32 {
+        self.0.swap(0, Ordering::Relaxed)
+    }
+}
+
 /// The lanes of a connection. They outlive it until their batches have ended.
 #[derive(Default)]
 pub(super) struct Lanes {
     /// Absent until the first batch. Unbounded, because each job holds a share of the budget.
     driver: Option<mpsc::UnboundedSender<Vec<(Key, Job)>>>,
+    pub throttle: Throttle,
 }
 
 impl Lanes {
@@ -64,6 +89,7 @@ impl Lanes {
             let driver = Driver {
                 gateway: call.gateway.clone(),
                 caller: call.caller.clone(),
+                throttle: self.throttle.clone(),
                 lanes: HashMap::new(),
                 failed: HashMap::new(),
                 events: FuturesUnordered::new(),
@@ -110,6 +136,7 @@ enum Event {
 struct Driver {
     gateway: Arc<Gateway>,
     caller: Arc<Caller>,
+    throttle: Throttle,
     /// Boxed, so that the spare capacity of an idle connection is small.
     lanes: HashMap<Key, Box<Lane>>,
     failed: HashMap<Key, Memory>,
@@ -167,6 +194,7 @@ impl Driver {
                 lane.window.answer(Ok(appended));
             }
             Event::Failed { error, has_switched } => {
+                self.throttle.note(&error);
                 lane.window.has_switched = has_switched;
                 lane.window.answer(Err(error));
             }

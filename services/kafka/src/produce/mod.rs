@@ -4,7 +4,8 @@
 //! | module | holds |
 //! |---|---|
 //! | `request` | from a request to batches, and from their outcomes to the answer |
-//! | `budget` | the memory and the threads for decoding, shared by all connections |
+//! | `budget` | the memory for decoded batches, shared by all connections |
+//! | `turns` | keeping the pieces of a batch together |
 //! | `window` | the unanswered batches of a producer in a partition: what to send again, and what to answer. No I/O |
 //! | `beginning` | where a producer begins in a log that doesn't know it |
 //! | `lane` | the task that drives a connection's windows, and sends the batches of a request together |
@@ -17,6 +18,7 @@ mod ids;
 mod lane;
 mod outcome;
 mod request;
+mod turns;
 mod window;
 #[cfg(test)]
 mod window_tests;
@@ -31,7 +33,7 @@ pub(crate) use self::{
     request::Pipeline,
     window::Destination,
 };
-use self::{budget::Budget, ids::Spares};
+use self::{budget::Batches, ids::Spares, turns::Turns};
 use crate::{call::Call, transactions};
 
 /// How long a gateway that stops waits for batches that it has accepted.
@@ -40,7 +42,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What the connections of a gateway share for producing.
 #[derive(Default)]
 pub(crate) struct Producers {
-    budget: Budget,
+    budget: Batches,
+    turns: Turns,
     spares: Spares,
 }
 

@@ -168,7 +168,9 @@ impl Pipeline {
         }
         self.lanes.submit(&call, jobs);
         self.open = open.and_then(Result::ok);
-        answer(call, topics, deadline).boxed()
+        let throttle = self.lanes.throttle.clone();
+        let answer = answer(call, topics, deadline);
+        answer.map(move |answer| answer.with_throttle_time_ms(throttle.take_ms())).boxed()
     }
 }
 
@@ -196,15 +198,16 @@ impl Intake {
             // The client won't repeat it, and the name may be too long to be worth remembering.
             Err(refusal) => return Err(refusal.clone()),
         };
-        let (contents, mut share, prediction) = match accepted {
+        let (contents, memory, prediction): (Vec<_>, _, _) = match accepted {
             Ok(Accepted { admitted, destination, prediction }) => {
                 let pieces = admitted.pieces.into_iter();
                 let contents = pieces.map(|piece| Ok((piece, destination.clone()))).collect();
-                (contents, admitted.share, prediction)
+                (contents, admitted.memory, prediction)
             }
             Err(refusal) if producer_id.is_none() => return Err(refusal),
             Err(refusal) => {
-                (vec![Err(refusal)], call.gateway.producers.budget.share(0).await, None)
+                let budget = &call.gateway.producers.budget;
+                (vec![Err(refusal)], budget.admit_refused(&call.caller.tenant).await, None)
             }
         };
         let Place { topic, topic_id, index } = place;
@@ -212,6 +215,13 @@ impl Intake {
             Ok(partition) => (partition.log, partition.rules.log_append_time),
             Err(_) => (topics::log_name(topic, index).into(), false),
         };
+        // A batch that waits for its quota must not keep other tenants from the partition.
+        let needs_turn = prediction.is_none() && call.caller.tenant.pace().is_none();
+        let mut turn = match needs_turn {
+            true => call.gateway.producers.turns.take(&log, contents.len()).await,
+            false => None,
+        };
+        let mut memory = Some(memory);
         let key = match producer_id {
             None => Key::Own { log },
             Some(producer_id) if call.version < IDS_SINCE => Key::ByName { producer_id, log },
@@ -228,8 +238,6 @@ impl Intake {
                 Err(_) => header.records as u32,
             };
             let is_continued = jobs.len() + 1 < count;
-            // The last piece is answered last, so it holds the batch's whole share.
-            let permits = if is_continued { 0 } else { share.num_permits() };
             let (reply, outcome) = oneshot::channel();
             jobs.push(Job {
                 content,
@@ -238,7 +246,8 @@ impl Intake {
                 is_continued,
                 deadline,
                 reply,
-                _share: share.split(permits).expect("the share has these permits"),
+                _memory: memory.take_if(|_| !is_continued),
+                _turn: turn.take_if(|_| !is_continued),
             });
             pieces.push(outcome);
             sequence = sequence.after(records);
@@ -266,10 +275,12 @@ impl Intake {
             };
             (destination, None)
         } else {
-            let route = Open::route(open, call, header, partition)?;
+            let route = Open::route(open, call, header, partition, batch.len())?;
             (route.destination, Some(route.prediction))
         };
-        let admitted = self.admit(call, partition, batch).await?;
+        let is_for_table = partition.table && partition.rules.compacted;
+        let admitted =
+            self.admit(call, Rules { table: is_for_table, ..partition.rules }, batch).await?;
         Ok(Accepted { admitted, destination, prediction })
     }
 
@@ -277,17 +288,15 @@ impl Intake {
     async fn admit(
         &mut self,
         call: &Call,
-        partition: &Partition,
+        rules: Rules,
         batch: Bytes,
     ) -> Result<Admitted, Refusal> {
-        let rules =
-            Rules { table: partition.table && partition.rules.compacted, ..partition.rules };
         rules.check_size(&batch)?;
         if self.decoded >= INLINE_BYTES {
             self.decoded = 0;
             tokio::task::yield_now().await;
         }
-        let admitted = call.gateway.producers.budget.admit(batch, rules).await;
+        let admitted = call.gateway.producers.budget.admit(&call.caller.tenant, batch, rules).await;
         self.decoded +=
             admitted.as_ref().map_or(INLINE_BYTES, |batch| batch.pieces[0].bytes().len());
         admitted

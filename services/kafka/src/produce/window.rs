@@ -18,14 +18,13 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
 use quorate_client::{Appended, Batch, CountingOptions, Effect, Error, ErrorKind};
-use tokio::{
-    sync::{OwnedSemaphorePermit, oneshot},
-    time::Instant,
-};
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     beginning::{Beginning, Failures},
+    budget::Memory as BatchMemory,
     ids::{self, Own, Sequence},
+    turns::Turn,
 };
 use crate::refusal::Refusal;
 
@@ -57,7 +56,9 @@ pub(super) struct Job {
     /// It is not sent after this time.
     pub deadline: Instant,
     pub reply: oneshot::Sender<Result<Appended, Failed>>,
-    pub _share: OwnedSemaphorePermit,
+    /// The last piece is answered last, so it holds these for the whole batch.
+    pub _memory: Option<BatchMemory>,
+    pub _turn: Option<Turn>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

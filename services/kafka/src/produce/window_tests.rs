@@ -1,6 +1,6 @@
 //! The window against a model of the log, on a network that loses, delays and refuses attempts.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
 use kafka_protocol::ResponseError;
 use quorate_client::{Appended, Batch, CountingOptions, Error, Position};
@@ -9,10 +9,7 @@ use quorate_proto::{
     v1::{ErrorKind as Kind, Stamp},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::{
-    sync::{Semaphore, oneshot},
-    time::Instant,
-};
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     beginning::Beginning,
@@ -128,7 +125,8 @@ impl World {
             is_continued: self.is_continued,
             deadline: self.now + TIMEOUT,
             reply,
-            _share: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
+            _memory: None,
+            _turn: None,
         });
         outcome
     }

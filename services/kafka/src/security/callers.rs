@@ -103,7 +103,12 @@ pub(crate) struct Callers {
 
 impl Callers {
     pub fn new(global: &Global) -> Self {
-        Self { global: global.clone(), known: Mutex::default(), tenants: Tenants::default(), next_id: AtomicU64::new(0) }
+        Self {
+            global: global.clone(),
+            known: Mutex::default(),
+            tenants: Tenants::default(),
+            next_id: AtomicU64::new(0),
+        }
     }
 
     /// A client with the permissions of `principal`. Its calls are refused unless the gateway may `delegate`.
@@ -161,8 +166,14 @@ impl Callers {
         let tenant = self.tenants.of(&who);
         let rights = Rights::default();
         rights.update(who.rules);
-        let caller =
-            Caller { id, client, principal: who.name, administrator: who.administrator, rights, tenant };
+        let caller = Caller {
+            id,
+            client,
+            principal: who.name,
+            administrator: who.administrator,
+            rights,
+            tenant,
+        };
         let checked = Mutex::new((Instant::now(), None));
         let login = Arc::new(Login { caller: Arc::new(caller), checked });
         known.insert(key, login.clone());

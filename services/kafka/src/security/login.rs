@@ -23,6 +23,9 @@ use crate::{
 
 const MECHANISM: &str = "PLAIN";
 
+/// The tenant of all connections that have not logged in. No principal has this name.
+const STRANGERS: &str = "not logged in";
+
 /// For a client that may still turn out to have no right to connect.
 const MAX_LOGIN_BYTES: usize = 16 << 10;
 const LOGIN_STEP_WITHIN: Duration = Duration::from_secs(30);
@@ -52,7 +55,8 @@ pub(crate) async fn authenticate(
         None => (MAX_LOGIN_BYTES, LOGIN_STEP_WITHIN),
     };
     loop {
-        let frame = Frame::read(input, &shared.budget, limit, idle).await?;
+        let frame =
+            Frame::read(input, &shared.budget.account(STRANGERS), || None, limit, idle).await?;
         let request = Request::check(frame.bytes.clone())?;
         match request.key {
             ApiKey::ApiVersions => {
@@ -110,7 +114,14 @@ async fn plain(
     peer: &Peer,
     shared: &Shared,
 ) -> Result<Arc<Login>, Closed> {
-    let frame = Frame::read(input, &shared.budget, MAX_LOGIN_BYTES, LOGIN_STEP_WITHIN).await?;
+    let frame = Frame::read(
+        input,
+        &shared.budget.account(STRANGERS),
+        || None,
+        MAX_LOGIN_BYTES,
+        LOGIN_STEP_WITHIN,
+    )
+    .await?;
     if handshake_version == 0 {
         let login = check_and_count(&frame.bytes, peer, shared).await?.map_err(Closed::Because)?;
         return write(output, &[0; 4]).await.map(|()| login);

@@ -13,6 +13,6 @@ pub(crate) use self::{
     exclusive::{Exclusive, Ownership, keep_exclusive_names},
     login::{Authenticated, authenticate},
     rights::{Action, Rights},
-    tenant::Tenant,
+    tenant::{Pace, Tenant},
     tls::Tls,
 };

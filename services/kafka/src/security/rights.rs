@@ -1,8 +1,14 @@
 //! A caller's rules, for decisions about things that only the gateway knows, such as groups.
 
+use std::time::Duration;
+
 use parking_lot::RwLock;
 use quorate_client::{AccessRule, CallerRules};
 use quorate_proto::patterns;
+use tokio::time::Instant;
+
+/// A lost rule with `own` is remembered until the gateway has read the exclusive names again.
+pub(super) const LOST_RULES_KEPT: Duration = Duration::from_secs(15);
 
 /// The actions that matter to the gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,16 +31,44 @@ impl Action {
     }
 }
 
+#[derive(Debug)]
+struct Known {
+    rules: Vec<AccessRule>,
+    read_at: Instant,
+    /// The patterns of rules with `own` that the caller has lost, and when.
+    lost: Vec<(String, Instant)>,
+}
+
 /// The rules that the cluster last reported. Nodes of 0.8.0 report none.
 #[derive(Debug, Default)]
-pub(crate) struct Rights(RwLock<Option<Vec<AccessRule>>>);
+pub(crate) struct Rights(RwLock<Option<Known>>);
 
 impl Rights {
     /// Keeps the known rules if a node of 0.8.0 has answered.
     pub fn update(&self, reported: Option<CallerRules>) {
-        if let Some(reported) = reported {
-            *self.0.write() = Some(reported.rules);
+        let Some(CallerRules { rules, .. }) = reported else { return };
+        let now = Instant::now();
+        let mut known = self.0.write();
+        let mut lost = Vec::new();
+        if let Some(earlier) = known.take() {
+            lost = earlier.lost;
+            lost.retain(|(_, at)| now < *at + LOST_RULES_KEPT);
+            let is_lost =
+                |rule: &AccessRule| Action::Own.is_allowed_by(rule) && !rules.contains(rule);
+            lost.extend(earlier.rules.into_iter().filter(is_lost).map(|rule| (rule.logs, now)));
         }
+        *known = Some(Known { rules, read_at: now, lost });
+    }
+
+    pub(super) fn were_read_before(&self, time: Instant) -> bool {
+        self.0.read().as_ref().is_some_and(|known| known.read_at < time)
+    }
+
+    /// Whether the caller has just lost a rule with `own` for this pattern.
+    pub(super) fn have_just_lost(&self, pattern: &str) -> bool {
+        let known = self.0.read();
+        let mut lost = known.iter().flat_map(|known| &known.lost);
+        lost.any(|(lost, at)| lost == pattern && at.elapsed() < LOST_RULES_KEPT)
     }
 
     pub fn are_known(&self) -> bool {
@@ -48,7 +82,8 @@ impl Rights {
     /// Whether the gateway may store a group or a transactional id for the caller. `view` changes nothing.
     pub fn may_store(&self) -> bool {
         let changes = [Action::Read, Action::Append, Action::Own];
-        !self.are_known() || self.any(|rule| changes.iter().any(|action| action.is_allowed_by(rule)))
+        !self.are_known()
+            || self.any(|rule| changes.iter().any(|action| action.is_allowed_by(rule)))
     }
 
     /// Whether a rule allows the action on every log.
@@ -64,6 +99,6 @@ impl Rights {
     }
 
     fn any(&self, test: impl Fn(&AccessRule) -> bool) -> bool {
-        self.0.read().iter().flatten().any(test)
+        self.0.read().iter().flat_map(|known| &known.rules).any(test)
     }
 }

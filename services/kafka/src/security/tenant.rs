@@ -30,7 +30,8 @@ pub(crate) struct Pace {
 
 impl Pace {
     fn new(bytes_per_s: u64) -> Self {
-        let account = || Budget::new(u32::try_from(bytes_per_s).unwrap_or(u32::MAX) as usize).account("");
+        let account =
+            || Budget::new(u32::try_from(bytes_per_s).unwrap_or(u32::MAX) as usize).account("");
         Self { bytes_per_s, requests: account(), batches: account() }
     }
 }

@@ -1,9 +1,15 @@
-//! What a connection remembers between requests. Forgetting any of it is safe, so each map is cleared when it is full.
+//! What a connection remembers between requests, and whether its client still waits.
+//!
+//! Forgetting any of it is safe, so each map is cleared when it is full.
 
-use std::{collections::HashMap, hash::Hash};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
+use tokio::{sync::watch, time::timeout};
 
 use super::{
     row::Transaction,
@@ -14,12 +20,12 @@ use crate::refusal::Refusal;
 /// Most connections have one producer.
 const MAX_PRODUCERS: usize = 16;
 
-/// A request that may be late.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Late {
-    End,
-    Offsets,
-}
+/// Enough for the input partitions of a large application.
+const MAX_CURSORS: usize = 4096;
+
+/// A client closes the connection of a request on which it gives up. This is how long the end of the connection may
+/// take to follow the request, which covers one retransmission.
+pub(super) const HOLD: Duration = Duration::from_millis(500);
 
 /// The records that a connection has newly staged in one transaction, by the tag of their partition.
 struct Staged {
@@ -29,53 +35,61 @@ struct Staged {
 
 #[derive(Default)]
 struct Memory {
-    /// By producer id: the transaction in which it was told to repeat a request.
-    challenges: HashMap<(i64, Late), Transaction>,
     /// By producer id.
     staged: HashMap<i64, Staged>,
+    /// Hashes of the groups' cursors that are known to accept commits.
+    cursors: HashSet<u64>,
 }
 
 pub(crate) struct Connection {
     id: u64,
+    is_closed: watch::Sender<bool>,
     memory: Mutex<Memory>,
 }
 
 impl Default for Connection {
     fn default() -> Self {
-        Self { id: rand::random_range(NO_CONNECTION + 1..u64::MAX), memory: Mutex::default() }
-    }
-}
-
-fn make_space<K: Eq + Hash, V>(map: &mut HashMap<K, V>, key: &K, limit: usize) {
-    if map.len() >= limit && !map.contains_key(key) {
-        map.clear();
+        Self {
+            id: rand::random_range(NO_CONNECTION + 1..u64::MAX),
+            is_closed: watch::Sender::new(false),
+            memory: Mutex::default(),
+        }
     }
 }
 
 impl Connection {
-    /// Makes a change for a request that may be late, and remembers if the client is told to repeat it.
-    pub(super) fn if_timely(
-        &self,
-        request: Late,
-        transaction: Transaction,
-        change: impl FnOnce(Via) -> Result<(), Refusal>,
-    ) -> Result<(), Refusal> {
-        let key = (transaction.producer_id, request);
-        let challenged_in = self.memory.lock().challenges.get(&key).copied();
-        let result = change(Via { connection: self.id, challenged_in });
-        if result.as_ref().is_err_and(|it| it.error == ResponseError::CoordinatorLoadInProgress) {
-            let challenges = &mut self.memory.lock().challenges;
-            make_space(challenges, &key, 2 * MAX_PRODUCERS);
-            challenges.insert(key, transaction);
+    /// The client has closed its side, although a request is unanswered.
+    pub fn note_closed(&self) {
+        self.is_closed.send_replace(true);
+    }
+
+    /// `held_in`: the transaction in which the request has passed [`Self::hold`].
+    pub(super) fn via(&self, held_in: Option<Transaction>) -> Via {
+        Via { connection: self.id, held_in }
+    }
+
+    /// Its id, unless its client has given up on it.
+    pub(super) fn id_if_open(&self) -> Option<u64> {
+        (!*self.is_closed.borrow()).then_some(self.id)
+    }
+
+    /// Waits for a sign that the client has given up on the current request, and refuses the request then.
+    pub(super) async fn hold(&self) -> Result<(), Refusal> {
+        let mut is_closed = self.is_closed.subscribe();
+        if timeout(HOLD, is_closed.wait_for(|is_closed| *is_closed)).await.is_err() {
+            return Ok(());
         }
-        result
+        let message = "the request was ignored, because its client has closed the connection";
+        Err(Refusal::new(ResponseError::CoordinatorLoadInProgress, message))
     }
 
     /// Counts newly staged records, and returns how many this connection has staged for the partition before them.
     pub(super) fn count_staged(&self, transaction: Transaction, tag: i64, records: u64) -> u64 {
         let Transaction { producer_id, number } = transaction;
         let all = &mut self.memory.lock().staged;
-        make_space(all, &producer_id, MAX_PRODUCERS);
+        if all.len() >= MAX_PRODUCERS && !all.contains_key(&producer_id) {
+            all.clear();
+        }
         let empty = || Staged { number, records: HashMap::new() };
         let staged = all.entry(producer_id).or_insert_with(empty);
         if staged.number != number {
@@ -83,5 +97,17 @@ impl Connection {
         }
         let count = staged.records.entry(tag).or_default();
         std::mem::replace(count, *count + records)
+    }
+
+    pub(super) fn knows_cursor(&self, hash: u64) -> bool {
+        self.memory.lock().cursors.contains(&hash)
+    }
+
+    pub(super) fn note_cursor(&self, hash: u64) {
+        let cursors = &mut self.memory.lock().cursors;
+        if cursors.len() >= MAX_CURSORS {
+            cursors.clear();
+        }
+        cursors.insert(hash);
     }
 }

@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn and AddOffsetsToTxn. A decision is final, so they refuse whatever would block the commit.
+//! AddPartitionsToTxn and AddOffsetsToTxn. They open a transaction.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,11 +16,11 @@ use kafka_protocol::{
         },
     },
 };
-use quorate_client::{Consistency, LogInfo, OnFull, Retention};
+use quorate_client::Consistency;
 use tokio::time::timeout;
 
 use super::{
-    CONCURRENCY, error_of,
+    CONCURRENCY, access, error_of,
     row::{Producer, Row, Target},
     store::{CALL_TIMEOUT, Entry, MAX_ATTEMPTS, contended},
     transitions::{MAX_PARTITIONS, Sender, StagingEnd},
@@ -36,6 +36,16 @@ type Place<'a> = (&'a str, i32);
 enum NotAdded<'a> {
     Request(Refusal),
     Partitions(BTreeMap<Place<'a>, Refusal>),
+}
+
+impl NotAdded<'_> {
+    /// Whether the client will abort, instead of trying again.
+    fn is_final(&self) -> bool {
+        match self {
+            Self::Request(refusal) => refusal.error == ResponseError::PolicyViolation,
+            Self::Partitions(refused) => refused.values().any(|it| !it.error.is_retriable()),
+        }
+    }
 }
 
 impl From<Refusal> for NotAdded<'_> {
@@ -58,6 +68,11 @@ pub(crate) async fn add_partitions_to_txn(
         Err(Refusal::new(ResponseError::CoordinatorNotAvailable, message).into())
     };
     let added = timeout(TIMEOUT, add_partitions(call, &request)).await.unwrap_or_else(timed_out);
+    if added.as_ref().is_err_and(NotAdded::is_final) {
+        let producer =
+            Producer::new(request.v3_and_below_producer_id.0, request.v3_and_below_producer_epoch);
+        allow_abort(call, id, producer).await;
+    }
     let (code, refused) = match added {
         Ok(()) => (0, BTreeMap::new()),
         Err(NotAdded::Request(refusal)) => {
@@ -82,6 +97,18 @@ pub(crate) async fn add_partitions_to_txn(
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
 }
 
+/// librdkafka aborts a transaction even if its first request was refused, and takes an error of that as fatal.
+async fn allow_abort(call: &Call, id: &str, producer: Producer) {
+    let sender = Sender { principal: &call.caller.principal, producer };
+    let noted = async {
+        let entry = Entry::if_enabled(&call.gateway, id)?;
+        entry.apply(entry.read().await?, |row| row.note_refusal(sender)).await
+    };
+    if let Err(refusal) = noted.await {
+        super::report(call, id, &refusal);
+    }
+}
+
 async fn add_partitions<'a>(
     call: &Call,
     request: &'a AddPartitionsToTxnRequest,
@@ -90,6 +117,7 @@ async fn add_partitions<'a>(
     let producer =
         Producer::new(request.v3_and_below_producer_id.0, request.v3_and_below_producer_epoch);
     let sender = Sender { principal: &call.caller.principal, producer };
+    access::check_id(call, &entry.id)?;
     let mut wanted = BTreeSet::new();
     for topic in &request.v3_and_below_topics {
         wanted.extend(topic.partitions.iter().map(|index| (topic.name.as_str(), *index)));
@@ -100,6 +128,7 @@ async fn add_partitions<'a>(
         let seen = entry.read().await?;
         let mut row = seen.row.clone();
         row.open(sender, now_ms())?;
+        row.trust(call.connection.id_if_open());
         let is_new = |(topic, index): &Place<'_>| {
             !row.targets.contains_key(&topics::log_name(topic, *index))
         };
@@ -113,13 +142,13 @@ async fn add_partitions<'a>(
             if row.targets.is_empty() {
                 let end = match end?.or(created) {
                     Some(end) => end,
-                    None => *created.insert(entry.table.create_staging().await?),
+                    None => *created.insert(entry.table.create_staging(sender.principal).await?),
                 };
                 row.stage_from(end);
             }
             row.add_targets(targets)?;
         }
-        if entry.write(&seen, row).await?.is_some() {
+        if entry.write_for(call, &seen, row).await?.is_some() {
             return Ok(());
         }
     }
@@ -144,9 +173,8 @@ async fn find_all<'a>(
     let mut refused = BTreeMap::new();
     for (place, found) in places.iter().zip(found) {
         match found {
-            Ok(log) => {
-                let target = Target { incarnation: log.incarnation, next_offset: log.next_offset };
-                targets.insert(log.name, target);
+            Ok((log, target)) => {
+                targets.insert(log, target);
             }
             Err(refusal) if refusal.error == ResponseError::UnknownTopicOrPartition => {
                 call.gateway.topics.forget(place.0);
@@ -165,9 +193,9 @@ async fn find_all<'a>(
     if refused.is_empty() { Ok(targets) } else { Err(NotAdded::Partitions(refused)) }
 }
 
-async fn find(call: &Call, topic: &str, index: i32) -> Result<LogInfo, Refusal> {
+async fn find(call: &Call, topic: &str, index: i32) -> Result<(String, Target), Refusal> {
     let partition = call.gateway.topics.partition(call, topic, index).await?;
-    check_permitted(call, &partition.log, Action::Append)?;
+    access::check_log(call, &partition.log, Action::Append)?;
     let client = call.caller.client.with_timeout(CALL_TIMEOUT);
     let (log, _) = client.describe_log(&partition.log, &Consistency::linearizable()).await?;
     // The caller's client learns of a switch only after its next call, so this one has reached the old site.
@@ -175,39 +203,7 @@ async fn find(call: &Call, topic: &str, index: i32) -> Result<LogInfo, Refusal> 
         let message = format!("{} is moving to another site; try again", log.name);
         return Err(Refusal::new(ResponseError::CoordinatorNotAvailable, message));
     }
-    if let Some(why) = why_refuses(&log) {
-        let message = format!("a transaction can't write to {}, because {why}", log.name);
-        return Err(Refusal::new(ResponseError::PolicyViolation, message));
-    }
-    Ok(log)
-}
-
-/// Why the log would refuse any append.
-fn why_refuses(log: &LogInfo) -> Option<&'static str> {
-    let has_reached = |size: u64, limit: Option<u64>| limit.is_some_and(|limit| size >= limit);
-    let is_full = Retention::of(log).is_some_and(|limits| {
-        let bytes = log.sent_bytes.unwrap_or(log.stored_bytes);
-        let records = log.next_offset - log.start_offset;
-        limits.on_full == OnFull::RefuseAppends
-            && (has_reached(bytes, limits.max_bytes) || has_reached(records, limits.max_records))
-    });
-    if log.writer_epoch.is_some() {
-        Some("it is fenced for a single writer")
-    } else if !log.mirror.is_empty() || !log.copying.is_empty() {
-        Some("it is a read-only copy")
-    } else {
-        is_full.then_some("it is full")
-    }
-}
-
-/// The cluster checks the permission again when the commit is published.
-pub(super) fn check_permitted(call: &Call, log: &str, action: Action) -> Result<(), Refusal> {
-    if call.caller.administrator || call.caller.rights.allow(action, log) {
-        return Ok(());
-    }
-    let verb = if action == Action::Append { "append to" } else { "read" };
-    let message = format!("{} may not {verb} {log}", call.caller.principal);
-    Err(Refusal::new(ResponseError::TopicAuthorizationFailed, message))
+    Target::of(&log).map(|target| (log.name, target))
 }
 
 pub(crate) async fn add_offsets_to_txn(
@@ -219,11 +215,13 @@ pub(crate) async fn add_offsets_to_txn(
     let sender = Sender { principal: &call.caller.principal, producer };
     let add = |row: &mut Row| {
         row.open(sender, now_ms())?;
+        row.trust(call.connection.id_if_open());
         row.add_group(&request.group_id)
     };
     let added = async {
         let entry = Entry::if_enabled(&call.gateway, id)?;
-        entry.update(entry.read().await?, add).await
+        access::check_id(call, id)?;
+        entry.update_for(call, add).await
     };
     let code = added.await.err().map_or(0, |refusal| error_of(call, id, &refusal, 2).code());
     AddOffsetsToTxnResponse::default().with_error_code(code)

@@ -6,35 +6,37 @@ use std::{collections::HashMap, convert::Infallible, future::pending, sync::Arc,
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
+use quorate_budget::Budget;
 use quorate_client::{Backoff, Client, Commit, ErrorKind};
 use quorate_kit::{
     shell,
     target::{self, Destructive},
 };
 use tokio::{
-    sync::{Semaphore, watch},
-    time::{Instant, sleep, timeout},
+    sync::watch,
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{
     CONCURRENCY, leftovers,
     publish::{self, Obstacle},
-    readiness,
     row::{Offset, Row, State, Transaction},
     sequences::Ends,
     store::{Entry, Seen},
 };
 use crate::{call::Gateway, groups, refusal::Refusal};
 
-/// How long a request waits. Its client then repeats it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits. Its client then repeats it, and would give up on it after 30 s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+/// A request waits only this long for a commit that has met an obstacle.
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// A blocked commit is reported after the first of these times, and then at intervals of the second.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 const REPORT_EVERY: Duration = Duration::from_secs(30);
-/// Commits that have staged records in memory. Each has about two pieces.
-const PUBLISHERS: usize = 32;
+/// For the staged records that commits have in memory.
+const BUDGET_BYTES: usize = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finished {
@@ -44,52 +46,68 @@ pub enum Finished {
     Otherwise,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    Publishing,
+    Blocked,
+    Ended(Finished),
+}
+
 /// The commits that this gateway is working on.
 pub struct Commits {
-    running: Mutex<HashMap<(String, Transaction), watch::Receiver<Option<Finished>>>>,
-    memory: Semaphore,
+    running: Mutex<HashMap<(String, Transaction), watch::Receiver<Progress>>>,
+    memory: Budget,
 }
 
 impl Default for Commits {
     fn default() -> Self {
-        Self { running: Mutex::default(), memory: Semaphore::new(PUBLISHERS) }
+        Self { running: Mutex::default(), memory: Budget::new(BUDGET_BYTES) }
     }
 }
 
 /// Works on the commit in this row, and waits a while for its end.
 pub async fn wait(gateway: &Arc<Gateway>, entry: &Entry, seen: Seen) -> Result<Finished, Refusal> {
-    let mut outcome = start(gateway, entry, seen);
-    let ended = timeout(REQUEST_TIMEOUT, outcome.wait_for(Option::is_some)).await;
-    ended.ok().and_then(|ended| *ended.ok()?).ok_or_else(|| {
-        Refusal::new(ResponseError::ConcurrentTransactions, "the commit is still being published")
-    })
+    let mut progress = start(gateway, entry, seen);
+    let began = Instant::now();
+    loop {
+        let limit = match *progress.borrow_and_update() {
+            Progress::Ended(finished) => return Ok(finished),
+            Progress::Publishing => REQUEST_TIMEOUT,
+            Progress::Blocked => BLOCKED_TIMEOUT,
+        };
+        if !matches!(timeout_at(began + limit, progress.changed()).await, Ok(Ok(()))) {
+            let message = "the commit is still being published";
+            return Err(Refusal::new(ResponseError::ConcurrentTransactions, message));
+        }
+    }
 }
 
 /// Starts the task for the commit in this row, unless it is running.
-pub fn start(
-    gateway: &Arc<Gateway>,
-    entry: &Entry,
-    seen: Seen,
-) -> watch::Receiver<Option<Finished>> {
+pub fn start(gateway: &Arc<Gateway>, entry: &Entry, seen: Seen) -> watch::Receiver<Progress> {
     assert_eq!(seen.row.state(), State::Committing, "only a decided commit is published");
     let key = (entry.id.clone(), seen.row.transaction());
     let mut running = gateway.transactions.commits.running.lock();
     if let Some(outcome) = running.get(&key) {
         return outcome.clone();
     }
-    let (sender, outcome) = watch::channel(None);
+    let (sender, outcome) = watch::channel(Progress::Publishing);
     running.insert(key.clone(), outcome.clone());
     let gateway = gateway.clone();
     let entry = entry.clone();
     tokio::spawn(async move {
-        let finished = finish(&gateway, &entry, &seen).await;
+        let finished = finish(&gateway, &entry, &seen, &sender).await;
         gateway.transactions.commits.running.lock().remove(&key);
-        sender.send_replace(Some(finished));
+        sender.send_replace(Progress::Ended(finished));
     });
     outcome
 }
 
-async fn finish(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Finished {
+async fn finish(
+    gateway: &Gateway,
+    entry: &Entry,
+    seen: &Seen,
+    progress: &watch::Sender<Progress>,
+) -> Finished {
     let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     let mut next_report = Instant::now() + REPORT_AFTER;
     loop {
@@ -97,6 +115,8 @@ async fn finish(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Finished {
             Ok(finished) => return finished,
             Err(why) => why,
         };
+        progress.send_replace(Progress::Blocked);
+        gateway.transactions.publishers.forget_refusal();
         if Instant::now() >= next_report {
             next_report = Instant::now() + REPORT_EVERY;
             gateway.report(&format!("the commit of {:?} is waiting: {why}", entry.id));
@@ -120,15 +140,20 @@ async fn attempt(gateway: &Gateway, entry: &Entry, seen: &Seen) -> Result<Finish
         }
         pending::<Infallible>().await
     };
+    let publish = |client: Client| publish_all(gateway, entry, row, client);
+    let not_allowed = |obstacle: &Obstacle| matches!(obstacle, Obstacle::NotAllowed(_));
+    let publishers = &gateway.transactions.publishers;
     let published = tokio::select! {
-        published = publish_all(gateway, entry, row) => published,
+        published = publishers.run(gateway, &row.principal, publish, not_allowed) => published,
         never = cleaning => match never {},
     };
     let (finished, ends) = match published {
         Ok(ends) => (Finished::Published, Some(ends)),
         Err(Obstacle::Overtaken) => return Ok(Finished::Otherwise),
         Err(Obstacle::StagingGone) => (Finished::Otherwise, None),
-        Err(Obstacle::Blocked(why)) => return blocked(entry, row, &why).await,
+        Err(Obstacle::Blocked(why) | Obstacle::NotAllowed(why)) => {
+            return blocked(entry, row, &why).await;
+        }
     };
     let is_given_up = ends.is_none();
     let close = |row: &mut Row| {
@@ -164,9 +189,16 @@ async fn blocked(entry: &Entry, row: &Row, why: &str) -> Result<Finished, String
 }
 
 /// The records come first, so that a consumer that continues at a committed offset has skipped nothing.
-async fn publish_all(gateway: &Gateway, entry: &Entry, row: &Row) -> Result<Ends, Obstacle> {
-    let client = readiness::client_of(gateway, &row.principal)?;
-    let ends = publish::records(entry, row, &client, &gateway.transactions.commits.memory).await?;
+async fn publish_all(
+    gateway: &Gateway,
+    entry: &Entry,
+    row: &Row,
+    client: Client,
+) -> Result<Ends, Obstacle> {
+    let tenant = if row.payer.is_empty() { &row.principal } else { &row.payer };
+    let memory = gateway.transactions.commits.memory.account(tenant.as_str());
+    let id = if gateway.brokers.has_released_gateway() { "" } else { entry.id.as_str() };
+    let ends = publish::records(entry, row, &client, &memory, id).await?;
     let mut offsets = Vec::new();
     for (group, pending) in &row.groups {
         offsets.extend(pending.offsets.iter().map(|(log, offset)| (group, log, offset)));
@@ -201,20 +233,32 @@ async fn commit_offset(
         incarnation: Some(offset.incarnation),
     };
     let cursor = groups::cursor_name(group);
-    let mut result = client.commit_cursor(log, &cursor, &commit).await;
-    if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::LogRecreated) {
-        commit.incarnation = publish::successor(client, log, offset.incarnation).await?;
-        if commit.incarnation.is_none() {
+    let mut replaces_epoch = None;
+    // Each of the two corrections is needed at most once.
+    for _ in 0..3 {
+        let Err(error) = client.commit_decided(log, &cursor, &commit, replaces_epoch).await else {
             return Ok(());
+        };
+        match error.kind() {
+            ErrorKind::LogNotFound => return Ok(()),
+            ErrorKind::LogRecreated => {
+                commit.incarnation = publish::successor(client, log, offset.incarnation).await?;
+                if commit.incarnation.is_none() {
+                    return Ok(());
+                }
+            }
+            ErrorKind::ClaimLost => {
+                let foreign = groups::foreign_commit_epoch(gateway, client, group, log).await;
+                replaces_epoch = foreign.map_err(|error| Obstacle::at(log, &error))?;
+                if replaces_epoch.is_none() {
+                    return Ok(());
+                }
+            }
+            _ => return Err(Obstacle::at(log, &error)),
         }
-        result = client.commit_cursor(log, &cursor, &commit).await;
     }
-    match result {
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::LogNotFound => Ok(()),
-        Err(error) if error.kind() == ErrorKind::ClaimLost => {
-            groups::check_superseded(gateway, client, group, log).await.map_err(Obstacle::Blocked)
-        }
-        Err(error) => Err(Obstacle::at(log, &error)),
-    }
+    Err(Obstacle::Blocked(format!(
+        "{log}: the cursor {cursor} has an epoch that no coordinator of this cluster gave it. The commit \
+         replaces it once all nodes run version 0.10.0, if the gateway has the permission `delegate`"
+    )))
 }

@@ -6,7 +6,7 @@ use kafka_protocol::{
 };
 
 use super::{
-    error_of, finish, readiness,
+    access, error_of, finish, readiness,
     row::Producer,
     store::{Entry, MAX_ATTEMPTS, MAX_TRANSACTION_TIMEOUT, contended, unavailable},
     transitions::Init,
@@ -48,7 +48,7 @@ async fn init(call: &Call, id: &str, request: &InitProducerIdRequest) -> Result<
     }
     let init = Init {
         principal: &call.caller.principal,
-        administrator: call.caller.administrator,
+        title: access::check_id(call, id)?,
         presented: (presented.id >= 0).then_some(presented),
         timeout_ms: check_timeout(request.transaction_timeout_ms)?,
         fresh_id: produce::issue_producer_id(),
@@ -67,7 +67,7 @@ async fn init(call: &Call, id: &str, request: &InitProducerIdRequest) -> Result<
             }
             Err(refusal) => return Err(refusal),
             Ok(producer) => {
-                if entry.write(&seen, row).await?.is_some() {
+                if entry.write_for(call, &seen, row).await?.is_some() {
                     return Ok(producer);
                 }
             }

@@ -1,9 +1,10 @@
 //! Deleting what finished transactions and old epochs have used. Every step can be repeated.
 
 use futures::{StreamExt, stream};
+use kafka_protocol::ResponseError;
 use quorate_client::{Client, Error, ErrorKind};
 
-use super::{CONCURRENCY, names, readiness, row::Leftover, store::Table};
+use super::{CONCURRENCY, names, row::Leftover, store::Table};
 use crate::{call::Gateway, refusal::Refusal};
 
 /// A row has more than a few only while a partition is unavailable.
@@ -41,15 +42,27 @@ async fn delete(gateway: &Gateway, table: &Table, leftover: &Leftover) -> Result
         if leftover.logs.is_empty() {
             return Ok(());
         }
-        let client = readiness::client_of(gateway, &leftover.principal)?;
-        let cursor = names::cursor(leftover.nonce, leftover.number);
-        match delete_cursors(&client, &leftover.logs, &cursor).await {
-            // Waiting would keep the row forever, and a cursor that stays does no harm.
-            Err(error) if matches!(error.kind(), ErrorKind::NotAllowed | ErrorKind::ReadOnly) => {
-                gateway.report(&format!("the unused cursor {cursor} stays: {}", error.message()));
+        let cursor = &names::cursor(leftover.nonce, leftover.number);
+        let delete = |client: Client| async move {
+            delete_cursors(&client, &leftover.logs, cursor).await.map_err(|error| {
+                match error.kind() {
+                    ErrorKind::NotAllowed | ErrorKind::ReadOnly => {
+                        Refusal::new(ResponseError::TopicAuthorizationFailed, error.message())
+                    }
+                    _ => error.into(),
+                }
+            })
+        };
+        let is_refused =
+            |refusal: &Refusal| refusal.error == ResponseError::TopicAuthorizationFailed;
+        let publishers = &gateway.transactions.publishers;
+        match publishers.run(gateway, &leftover.principal, delete, is_refused).await {
+            // Waiting would keep the row forever. The cursor is deleted later, as an orphan.
+            Err(refusal) if is_refused(&refusal) => {
+                gateway.report(&format!("the unused cursor {cursor} stays: {}", refusal.message));
                 Ok(())
             }
-            result => result.map_err(Refusal::from),
+            result => result,
         }
     };
     let (staged, cursors) = tokio::join!(staged, cursors);

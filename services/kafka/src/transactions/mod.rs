@@ -1,5 +1,5 @@
 //! Kafka's transactions. The gateway stages a transaction's records in a log of its own, stores the decision in a
-//! table, and then appends the records to their partitions. Nodes know nothing of transactions.
+//! table, and then appends the records to their partitions. Nodes let nothing refuse that last step.
 //!
 //! Each transactional id has one row, and every change is conditional on the row's version. So any gateway can serve
 //! any request, and there is no coordinator to load or fence. `jepsen/model` has a model of the protocol.
@@ -12,11 +12,15 @@
 //! | `store` | reading a row, and writing it if it hasn't changed |
 //! | `connection` | what a connection remembers between requests |
 //! | `init`, `enlist`, `staging`, `end`, `listing` | the requests |
+//! | `access`, `admission`, `usage` | what is checked before the decision: permissions; the limits of logs; the quota for rows |
 //! | `offsets` | what the coordinators of groups need |
 //! | `finish`, `publish`, `leftovers` | from the decision to the end of a commit; deleting what it has used |
 //! | `sweep` | timeouts, and the work of gateways that have died |
-//! | `readiness` | whether all gateways serve transactions, and as whom this one publishes |
+//! | `orphans` | deleting cursors that no row knows |
+//! | `readiness`, `publisher` | whether all gateways serve transactions; as whom this one publishes |
 
+mod access;
+mod admission;
 mod connection;
 mod end;
 mod enlist;
@@ -26,7 +30,9 @@ mod leftovers;
 mod listing;
 mod names;
 mod offsets;
+mod orphans;
 mod publish;
+mod publisher;
 mod readiness;
 mod row;
 mod sequences;
@@ -36,11 +42,14 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 mod transitions;
+mod usage;
 
 use std::{convert::Infallible, sync::Arc};
 
 use kafka_protocol::ResponseError;
 
+#[cfg(test)]
+pub(crate) use self::offsets::Pending;
 pub(crate) use self::{
     connection::Connection,
     end::end_txn,
@@ -48,11 +57,11 @@ pub(crate) use self::{
     init::init_producer_id,
     listing::{describe_producers, describe_transactions, list_transactions},
     names::is_staging_log,
-    offsets::{Pending, Standing, abort, add_offsets, check_id, standing},
+    offsets::{Standing, add_offsets, check_id, standing},
     row::{Offset, Producer, Transaction},
     staging::{Open, Prediction},
 };
-use self::{finish::Commits, readiness::Readiness};
+use self::{finish::Commits, publisher::Publishers, readiness::Readiness, usage::Usage};
 use crate::{
     call::{Call, Gateway},
     refusal::Refusal,
@@ -65,13 +74,21 @@ const CONCURRENCY: usize = 128;
 pub(crate) struct Transactions {
     is_enabled: bool,
     readiness: Readiness,
+    publishers: Publishers,
     commits: Commits,
+    usage: Usage,
 }
 
 impl Transactions {
     /// `principal` is the gateway's own.
     pub fn new(is_enabled: bool, principal: &str) -> Self {
-        Self { is_enabled, readiness: Readiness::new(principal), commits: Commits::default() }
+        Self {
+            is_enabled,
+            readiness: Readiness::default(),
+            publishers: Publishers::new(principal),
+            commits: Commits::default(),
+            usage: Usage::default(),
+        }
     }
 
     pub fn check_enabled(&self) -> Result<(), Refusal> {
@@ -88,6 +105,7 @@ pub(crate) async fn run(gateway: &Arc<Gateway>) -> Infallible {
     tokio::select! {
         never = readiness::keep_registered(gateway) => never,
         never = sweep::keep_sweeping(gateway) => never,
+        never = orphans::keep_deleting(gateway) => never,
     }
 }
 
@@ -101,19 +119,10 @@ pub(crate) fn coordinating_log(call: &Call, id: &str) -> Result<String, Refusal>
 /// Most answers about transactions have no message, so the operator gets it.
 fn report(call: &Call, id: &str, refusal: &Refusal) {
     let peer = call.peer.ip();
-    match refusal.error {
-        ResponseError::ConcurrentTransactions => {}
-        // Every producer gets this when its gateway changes, so the line names no id.
-        ResponseError::CoordinatorLoadInProgress => call.gateway.service.remind(&format!(
-            "asked a transactional producer at {peer} to repeat a request on the same connection, \
-             to prove that it is not a delayed one. Most clients do that automatically. One that \
-             fails with COORDINATOR_LOAD_IN_PROGRESS must call InitProducerId before each transaction"
-        )),
-        _ => {
-            let id: String = id.chars().take(names::SHOWN_ID_CHARACTERS).collect();
-            let why = &refusal.message;
-            call.gateway.report(&format!("refused {peer} with the transactional id {id:?}: {why}"));
-        }
+    if refusal.error != ResponseError::ConcurrentTransactions {
+        let id: String = id.chars().take(names::SHOWN_ID_CHARACTERS).collect();
+        let why = &refusal.message;
+        call.gateway.report(&format!("refused {peer} with the transactional id {id:?}: {why}"));
     }
 }
 

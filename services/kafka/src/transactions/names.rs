@@ -6,24 +6,20 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::brokers::Broker;
 
-pub const TABLES: usize = 16;
-pub const MAX_ID_BYTES: usize = 4000;
-/// Lines for the operator show this much of an id.
-pub const SHOWN_ID_CHARACTERS: usize = 200;
-/// The header of a row whose transaction is open or being published. `quorate mirror switch` looks for it.
-pub const UNFINISHED: &str = "unfinished";
+pub use quorate_proto::kafka::{
+    SHOWN_ID_CHARACTERS, TRANSACTION_TABLES as TABLES, transaction_table as table,
+};
+use quorate_proto::kafka::{
+    TRANSACTION_CURSOR_PREFIX, TRANSACTION_KEY_PREFIX as ID_PREFIX,
+    TRANSACTION_LOG_PREFIX as LOG_PREFIX,
+};
 
-const LOG_PREFIX: &str = "_kafka/txn/";
-const ID_PREFIX: &str = "id/";
+pub const MAX_ID_BYTES: usize = 4000;
+
 const _: () = assert!(ID_PREFIX.len() + MAX_ID_BYTES <= MAX_TABLE_KEY_BYTES);
 
 pub fn index_of(id: &str) -> usize {
     crc32c::crc32c(id.as_bytes()) as usize % TABLES
-}
-
-/// The braces are a tag, which keeps a table and its staging logs in one group.
-pub fn table(index: usize) -> String {
-    format!("{LOG_PREFIX}{{{index}}}")
 }
 
 pub fn staging_prefix(index: usize) -> String {
@@ -56,7 +52,7 @@ pub fn gateway_key(broker: &Broker) -> Bytes {
 /// The cursor on each partition that says how much of a transaction has been published there. After a restore, a
 /// number can be used again, but never with the same staging log.
 pub fn cursor(nonce: u64, number: u64) -> String {
-    format!("_progress.txn.{nonce:016x}.{number}")
+    format!("{TRANSACTION_CURSOR_PREFIX}{nonce:016x}.{number}")
 }
 
 /// The producer id of a partition's batches in a staging log. So the log checks Kafka's sequences for each partition,

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::{StreamExt, TryStreamExt, stream};
 use kafka_protocol::ResponseError;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    connection::Late,
-    enlist::check_permitted,
-    error_of,
+    CONCURRENCY, access, admission, error_of,
     row::{Offset, Producer, Row, State, Transaction},
-    store::Entry,
-    transitions::Sender,
+    store::{CALL_TIMEOUT, Entry},
+    transitions::{Sender, is_untrusted},
 };
 use crate::{
     call::{Call, Gateway},
+    groups,
     refusal::Refusal,
     security::Action,
 };
@@ -37,12 +38,14 @@ pub(crate) struct Pending {
     pub member: Option<String>,
     /// The logs in which the group's offsets may still change.
     pub logs: BTreeSet<String>,
+    /// The logs that it writes to.
+    pub targets: BTreeSet<String>,
 }
 
 /// Whether a TxnOffsetCommit request may name this id. A group lists it before its row is read.
 pub(crate) fn check_id(call: &Call, id: &str) -> Result<(), ResponseError> {
-    let entry = Entry::if_enabled(&call.gateway, id);
-    entry.map(drop).map_err(|refusal| error_of(call, id, &refusal, i16::MAX))
+    let checked = Entry::if_enabled(&call.gateway, id).and_then(|_| access::check_id(call, id));
+    checked.map(drop).map_err(|refusal| error_of(call, id, &refusal, i16::MAX))
 }
 
 /// Writes the offsets of a TxnOffsetCommit request into its transaction. `sent_by` is the group and its member.
@@ -54,23 +57,55 @@ pub(crate) async fn add_offsets(
     offsets: &BTreeMap<String, Offset>,
 ) -> Result<(), ResponseError> {
     let sender = Sender { principal: &call.caller.principal, producer };
-    let add = |row: &mut Row| {
-        call.connection.if_timely(Late::Offsets, row.transaction(), |via| {
-            row.add_offsets(sender, via, sent_by, offsets)
-        })
-    };
     let added = async {
         let entry = Entry::if_enabled(&call.gateway, id)?;
-        offsets.keys().try_for_each(|log| check_permitted(call, log, Action::Read))?;
-        entry.update(entry.read().await?, add).await
+        admit(call, sent_by.0, offsets).await?;
+        let mut untrusted_in = None;
+        let add = |row: &mut Row| {
+            untrusted_in = Some(row.transaction());
+            row.add_offsets(sender, call.connection.via(None), sent_by, offsets)
+        };
+        match entry.update_for(call, add).await {
+            Err(refusal) if is_untrusted(&refusal) => call.connection.hold().await?,
+            added => return added,
+        }
+        let via = call.connection.via(untrusted_in);
+        entry.update_for(call, |row| row.add_offsets(sender, via, sent_by, offsets)).await
     };
     // No version of this request has PRODUCER_FENCED.
     match added.await.map_err(|refusal| error_of(call, id, &refusal, i16::MAX)) {
-        Ok(_) => Ok(()),
+        Ok(()) => Ok(()),
         Err(error @ ResponseError::CoordinatorLoadInProgress) => Err(error),
         Err(error) if error.is_retriable() => Err(ResponseError::CoordinatorNotAvailable),
         Err(error) => Err(error),
     }
+}
+
+/// Refuses offsets that a plain commit couldn't store. A connection checks each cursor until it exists.
+async fn admit(
+    call: &Call,
+    group: &str,
+    offsets: &BTreeMap<String, Offset>,
+) -> Result<(), Refusal> {
+    let cursor = &groups::cursor_name(group);
+    let client = &call.caller.client.with_timeout(CALL_TIMEOUT);
+    let mut unchecked = Vec::new();
+    for (log, offset) in offsets {
+        access::check_log(call, log, Action::Read)?;
+        let hash = xxh3_64(format!("{cursor} {log} {}", offset.incarnation).as_bytes());
+        if !call.connection.knows_cursor(hash) {
+            unchecked.push((log, hash));
+        }
+    }
+    let unchecked = &unchecked;
+    let check = |at: usize| async move {
+        let (log, hash) = unchecked[at];
+        if admission::check_cursor(client, log, cursor).await? {
+            call.connection.note_cursor(hash);
+        }
+        Ok(())
+    };
+    stream::iter(0..unchecked.len()).map(check).buffer_unordered(CONCURRENCY).try_collect().await
 }
 
 pub(crate) async fn standing(
@@ -93,23 +128,6 @@ pub(crate) async fn standing(
         is_decided,
         member: pending.map(|pending| pending.member.clone()).filter(|member| !member.is_empty()),
         logs: pending.iter().flat_map(|pending| pending.offsets.keys().cloned()).collect(),
+        targets: row.targets.keys().cloned().collect(),
     }))
-}
-
-/// Aborts a transaction and fences its producer, unless it has been decided. `why` is for the operator.
-pub(crate) async fn abort(
-    gateway: &Gateway,
-    id: &str,
-    transaction: Transaction,
-    why: &str,
-) -> Result<(), Refusal> {
-    let entry = Entry::new(gateway, id)?;
-    let seen = entry.read().await?;
-    let was_open = seen.row.is_in(State::Open, transaction);
-    let producer = seen.row.producer;
-    let row = entry.apply(seen, |row| row.abort(transaction)).await?.row;
-    if was_open && row.is_in(State::Aborted, transaction) && row.producer != producer {
-        gateway.report(&format!("aborted the transaction of {id:?}: {why}"));
-    }
-    Ok(())
 }

@@ -6,13 +6,14 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use futures::{StreamExt, stream};
+use quorate_budget::Account;
 use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, Batch, ClaimOptions, Client, Consistency,
     CursorMode, CursorPlace, Error, ErrorKind, MAX_BATCH_RECORDS, ProducerId, ReadBatch,
 };
-use tokio::sync::Semaphore;
+use quorate_proto::kafka::Progress;
 
 use super::{
     CONCURRENCY, leftovers, names,
@@ -35,13 +36,20 @@ pub enum Obstacle {
     /// Another gateway has finished the commit.
     Overtaken,
     StagingGone,
+    /// Another principal may succeed.
+    NotAllowed(String),
     /// A later attempt may succeed.
     Blocked(String),
 }
 
 impl Obstacle {
     pub fn at(log: &str, error: &Error) -> Self {
-        Self::Blocked(format!("{log}: {}", error.message()))
+        let why = format!("{log}: {}", error.message());
+        if error.kind() == ErrorKind::NotAllowed {
+            Self::NotAllowed(why)
+        } else {
+            Self::Blocked(why)
+        }
     }
 }
 
@@ -63,12 +71,13 @@ struct Lane {
 /// The partitions that this attempt can still append to, by the producer of their staged batches.
 type Lanes = HashMap<ProducerId, Lane>;
 
-/// One attempt. A partition that refuses doesn't stop the others.
+/// One attempt. A partition that refuses doesn't stop the others. The cursors get `id`, so that a restore can name it.
 pub async fn records(
     entry: &Entry,
     row: &Row,
     client: &Client,
-    memory: &Semaphore,
+    memory: &Account,
+    id: &str,
 ) -> Result<Ends, Obstacle> {
     let Some(staging) = row.staging.filter(|_| !row.targets.is_empty()) else {
         return Ok(Ends::new());
@@ -81,7 +90,8 @@ pub async fn records(
     // The cursors of a finished commit are deleted, so these claims may have created them again. Only a row that is
     // read after them shows that their states are the true ones.
     if !entry.read().await?.row.is_in(State::Committing, row.transaction()) {
-        leftovers::delete_cursors(client, &logs, &cursor).await.map_err(Refusal::from)?;
+        let deleted = leftovers::delete_cursors(client, &logs, &cursor).await;
+        deleted.map_err(|error| Obstacle::at(&cursor, &error))?;
         return Err(Obstacle::Overtaken);
     }
 
@@ -102,7 +112,10 @@ pub async fn records(
         _ => Obstacle::at(&log, &error),
     };
     let from = lanes.values().map(|lane| lane.published_to).min().unwrap_or(row.staged_to);
-    let _memory = memory.acquire().await.expect("it is never closed");
+    // A piece exists twice while it is joined.
+    let piece =
+        usize::try_from(row.staged_bytes).ok().filter(|bytes| (1..PIECE_BYTES).contains(bytes));
+    let _memory = memory.take(2 * piece.unwrap_or(PIECE_BYTES)).await;
     let read = entry.table.client.read(&log).from_offset(from).to_offset(row.staged_to);
     let read = read.consistency(Consistency::linearizable()).keep_kafka_batches();
     let mut reader = read.open().await.map_err(unreadable)?;
@@ -131,7 +144,7 @@ pub async fn records(
         }
         if piece_bytes >= PIECE_BYTES || read_to >= row.staged_to {
             piece_bytes = 0;
-            let appended = append_piece(client, &mut lanes).await;
+            let appended = append_piece(client, &mut lanes, id).await;
             blocked = blocked.and(appended);
         }
     }
@@ -164,8 +177,8 @@ async fn claim(
     let Some(claim) = claimed.claim else {
         return Err(Obstacle::Blocked(format!("{log}: somebody else has claimed {cursor}")));
     };
-    let published_to = match <[u8; 8]>::try_from(&claimed.state[..]).map(u64::from_be_bytes) {
-        Ok(offset) if (row.staged_from..=row.staged_to).contains(&offset) => offset,
+    let published_to = match Progress::decode(&claimed.state).map(|it| it.published_to) {
+        Some(offset) if (row.staged_from..=row.staged_to).contains(&offset) => offset,
         _ if claimed.state.is_empty() => row.staged_from,
         _ => return Err(Obstacle::Blocked(format!("{log}: {cursor} has a foreign state"))),
     };
@@ -193,10 +206,10 @@ pub async fn successor(client: &Client, log: &str, of: u64) -> Result<Option<u64
 }
 
 /// Appends the batches of all lanes. A lane that fails is removed, because only a new claim shows what it has.
-async fn append_piece(client: &Client, lanes: &mut Lanes) -> Result<(), Obstacle> {
+async fn append_piece(client: &Client, lanes: &mut Lanes, id: &str) -> Result<(), Obstacle> {
     let mut appends = Vec::new();
     for (&producer, lane) in lanes.iter_mut().filter(|(_, lane)| !lane.batches.is_empty()) {
-        appends.push(async move { (producer, append(client, lane).await) });
+        appends.push(async move { (producer, append(client, lane, id).await) });
     }
     let results: Vec<_> = stream::iter(appends).buffer_unordered(CONCURRENCY).collect().await;
     let mut blocked = Ok(());
@@ -209,7 +222,7 @@ async fn append_piece(client: &Client, lanes: &mut Lanes) -> Result<(), Obstacle
     blocked
 }
 
-async fn append(client: &Client, lane: &mut Lane) -> Result<(), Obstacle> {
+async fn append(client: &Client, lane: &mut Lane, id: &str) -> Result<(), Obstacle> {
     let log = lane.claim.log.clone();
     let mut batches = std::mem::take(&mut lane.batches);
     while !batches.is_empty() {
@@ -225,7 +238,7 @@ async fn append(client: &Client, lane: &mut Lane) -> Result<(), Obstacle> {
         let batch = joined.map_err(|error| Obstacle::at(&log, &error))?;
         // Without a producer, the SDK repeats only an attempt that has had no effect.
         let part = AppendPart { log: log.clone(), batch, options: AppendOptions::default() };
-        let state = Some(Bytes::copy_from_slice(&published_to.to_be_bytes()));
+        let state = Some(Progress { published_to, id }.encode());
         let progress = [Acknowledgement { state, ..lane.claim.clone() }];
         let appended = client.append_and_acknowledge(vec![part], &progress).await;
         appended.map_err(|error| Obstacle::at(&log, &error))?;

@@ -1,4 +1,4 @@
-//! Whether all gateways serve transactions, and as whom this one publishes.
+//! Whether all gateways serve transactions.
 //!
 //! A gateway of an earlier release would hand out a group's partitions without waiting for its transactions. So each
 //! gateway that serves them keeps a row in table 0, and no producer starts while a live gateway has none.
@@ -8,7 +8,7 @@ use std::{collections::HashMap, convert::Infallible, future::pending, time::Dura
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
-use quorate_client::{Client, Consistency, Error, ErrorKind};
+use quorate_client::{Consistency, Error, ErrorKind};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -24,52 +24,13 @@ const RENEW_EVERY: Duration = Duration::from_secs(10);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a registration lasts, and how long one that was read is trusted.
 const LIFETIME: Duration = RENEW_EVERY.saturating_mul(3);
-/// Each client has connections to the nodes.
-const MAX_CLIENTS: usize = 256;
 
+#[derive(Default)]
 pub struct Readiness {
-    /// The gateway's own.
-    principal: String,
     /// The result of the last attempt to register. `None` before the first one.
     registration: watch::Sender<Option<Result<(), Refusal>>>,
     /// When the registration of each live gateway was last seen.
     registered: Mutex<HashMap<Bytes, Instant>>,
-    /// By the principal that they act for.
-    clients: Mutex<HashMap<String, Client>>,
-}
-
-impl Readiness {
-    pub fn new(principal: &str) -> Self {
-        Self {
-            principal: principal.to_owned(),
-            registration: watch::Sender::new(None),
-            registered: Mutex::default(),
-            clients: Mutex::default(),
-        }
-    }
-
-    fn is_own(&self, principal: &str) -> bool {
-        principal.is_empty() || principal == self.principal
-    }
-}
-
-/// A client with the permissions of a transaction's principal, so that revocations and quotas apply to publishing.
-pub fn client_of(gateway: &Gateway, principal: &str) -> Result<Client, Refusal> {
-    let readiness = &gateway.transactions.readiness;
-    if readiness.is_own(principal) {
-        return Ok(gateway.own.with_timeout(CALL_TIMEOUT));
-    }
-    let mut clients = readiness.clients.lock();
-    if let Some(client) = clients.get(principal) {
-        return Ok(client.clone());
-    }
-    if clients.len() >= MAX_CLIENTS {
-        clients.clear();
-    }
-    let client = gateway.callers.acting_for(principal).map_err(unavailable)?;
-    let client = client.with_timeout(CALL_TIMEOUT);
-    clients.insert(principal.to_owned(), client.clone());
-    Ok(client)
 }
 
 /// Checks that the commits of a new producer of this principal could be finished, by any gateway.
@@ -88,8 +49,9 @@ pub async fn check(gateway: &Gateway, principal: &str) -> Result<(), Refusal> {
     for broker in live.iter() {
         check_registered(gateway, broker).await?;
     }
-    if !readiness.is_own(principal) {
-        client_of(gateway, principal)?.who_am_i().await.map_err(|error| {
+    let publishers = &gateway.transactions.publishers;
+    if !publishers.is_own(principal) {
+        publishers.acting_for(gateway, principal)?.who_am_i().await.map_err(|error| {
             let refusal = unavailable(error);
             Refusal::new(refusal.error, format!("can't act for {principal}: {}", refusal.message))
         })?;

@@ -24,7 +24,7 @@ pub struct Row {
     /// The only principal that may use the id, apart from administrators. Empty: nobody has claimed it.
     #[prost(string, tag = "1")]
     pub owner: String,
-    /// The principal that has raised the epoch. Records are published with its permissions.
+    /// The principal that has raised the epoch. It owns the staging log.
     #[prost(string, tag = "2")]
     pub principal: String,
     /// `None`: the id has no row.
@@ -63,7 +63,7 @@ pub struct Row {
     /// Oldest first.
     #[prost(message, repeated, tag = "15")]
     pub leftovers: Vec<Leftover>,
-    /// The connection that may send EndTxn without having to repeat it. `None`: any connection, because no such
+    /// The connection that may send EndTxn without being held. `None`: any connection, because no such
     /// request of this epoch can be late yet.
     #[prost(fixed64, optional, tag = "16")]
     pub ending_connection: Option<u64>,
@@ -75,6 +75,15 @@ pub struct Row {
     pub is_over_quota: bool,
     #[prost(message, required, tag = "19")]
     pub sequences: Sequences,
+    /// The tenant in whose storage quota the row counts. Empty: it has none.
+    #[prost(string, tag = "20")]
+    pub payer: String,
+    /// From the decision on, at least the size of the staged records. 0: a gateway of 0.9.0 has decided.
+    #[prost(uint64, tag = "21")]
+    pub staged_bytes: u64,
+    /// The request that would have opened the next transaction was refused, so the producer may abort that one.
+    #[prost(bool, tag = "22")]
+    pub was_refused: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -131,6 +140,23 @@ pub struct Target {
     pub incarnation: u64,
     #[prost(uint64, tag = "2")]
     pub next_offset: u64,
+    /// What its own limits still allowed.
+    #[prost(uint64, optional, tag = "3")]
+    pub left_bytes: Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub left_records: Option<u64>,
+    #[prost(message, optional, tag = "5")]
+    pub quota: Option<Quota>,
+}
+
+/// The storage quota of a log's owner.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Quota {
+    /// A hash of its name.
+    #[prost(fixed64, tag = "1")]
+    pub owner: u64,
+    #[prost(uint64, tag = "2")]
+    pub left_bytes: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -3,7 +3,8 @@
 use kafka_protocol::ResponseError;
 
 use super::{
-    Connection,
+    Connection, access,
+    admission::Size,
     enlist::now_ms,
     names,
     row::{Producer, Row, Transaction},
@@ -11,7 +12,13 @@ use super::{
     sweep::MAX_STAGED_BYTES_PER_PRINCIPAL,
     transitions::Sender,
 };
-use crate::{call::Call, codec::Header, produce::Destination, refusal::Refusal, topics::Partition};
+use crate::{
+    call::Call, codec::Header, produce::Destination, refusal::Refusal, security::Action,
+    topics::Partition,
+};
+
+/// The part of a Kafka batch that no log stores.
+const BATCH_HEADER_BYTES: usize = 61;
 
 /// The row of a Produce request's transactional id, as it was after the request had arrived.
 pub(crate) struct Open {
@@ -61,6 +68,7 @@ impl Open {
         call: &Call,
         header: &Header,
         partition: &Partition,
+        sent_bytes: usize,
     ) -> Result<Route, Refusal> {
         let Some(open) = open else {
             let message = "a transactional batch needs a transactional id in its request";
@@ -81,6 +89,11 @@ impl Open {
             let message = format!("{log} was replaced after it joined the transaction");
             return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
         }
+        access::check_log(call, log, Action::Append)?;
+        let records = header.records.unsigned_abs().into();
+        // A batch that can't fit is refused here, where every client knows that it has to abort.
+        let bytes = sent_bytes.saturating_sub(BATCH_HEADER_BYTES) as u64;
+        target.check(log, Size { bytes, records })?;
         if row.is_over_quota {
             let message = format!(
                 "the principal's unfinished transactions in {} have more than {MAX_STAGED_BYTES_PER_PRINCIPAL} \
@@ -101,7 +114,7 @@ impl Open {
                 transaction: row.transaction(),
                 tag,
                 next_offset: target.next_offset,
-                records: header.records.unsigned_abs().into(),
+                records,
             },
         })
     }

@@ -5,16 +5,20 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use prost::Message;
 use quorate_client::{
-    Client, Consistency, Error, ErrorKind, LogOptions, OnFull, Record, Retention,
+    Attributes, Client, Consistency, Error, ErrorKind, LogOptions, OnFull, Record, Retention,
     table::{self, Expect, Scanner, TableLimits, TableOptions},
 };
+use quorate_proto::kafka::{COMMITTING, DRAIN_KEY, OPEN, OWNER_ATTRIBUTE, UNFINISHED};
 
 use super::{
     names,
     row::{Place, Row, Staging, State},
     transitions::StagingEnd,
 };
-use crate::{call::Gateway, refusal::Refusal};
+use crate::{
+    call::{Call, Gateway},
+    refusal::Refusal,
+};
 
 /// For one call to the cluster. Longer than most elections, and far shorter than a client's timeout.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -133,7 +137,8 @@ impl Table {
         names::staging_log(self.index, nonce)
     }
 
-    pub async fn create_staging(&self) -> Result<StagingEnd, Refusal> {
+    /// The log counts in the quotas of `owner`, from format level 15 on. Empty: in the gateway's own.
+    pub async fn create_staging(&self, owner: &str) -> Result<StagingEnd, Refusal> {
         let retention = Retention {
             max_bytes: Some(MAX_STAGED_BYTES),
             on_full: OnFull::RefuseAppends,
@@ -144,19 +149,33 @@ impl Table {
         let options =
             LogOptions { if_absent: true, retention: Some(retention), ..LogOptions::default() };
         let nonce = rand::random();
-        let created = self.client.create_log_from(&self.staging_log(nonce), &options).await;
+        let named = (!owner.is_empty()).then(|| (OWNER_ATTRIBUTE.to_owned(), owner.to_owned()));
+        let attributes: Attributes = named.into_iter().collect();
+        let name = self.staging_log(nonce);
+        let created = self.client.create_log_with_attributes(&name, &options, &attributes).await;
         let log = created.map_err(unavailable)?.log;
         let staging = Staging { nonce, incarnation: log.incarnation };
-        Ok(StagingEnd { staging, next_offset: log.next_offset })
+        Ok(StagingEnd { staging, next_offset: log.next_offset, stored_bytes: log.stored_bytes })
+    }
+
+    async fn check_not_draining(&self) -> Result<(), Refusal> {
+        let found = self.rows().get(DRAIN_KEY, &Consistency::linearizable()).await;
+        if found.map_err(unavailable)?.row.is_none() {
+            return Ok(());
+        }
+        let message = "no transaction can begin while the sites are being switched";
+        Err(Refusal::new(ResponseError::ConcurrentTransactions, message))
     }
 
     /// `None`: the log is gone.
     pub async fn end_of(&self, staging: Staging) -> Result<Option<StagingEnd>, Refusal> {
         let name = self.staging_log(staging.nonce);
         match self.client.describe_log(&name, &Consistency::linearizable()).await {
-            Ok((log, _)) if log.incarnation == staging.incarnation => {
-                Ok(Some(StagingEnd { staging, next_offset: log.next_offset }))
-            }
+            Ok((log, _)) if log.incarnation == staging.incarnation => Ok(Some(StagingEnd {
+                staging,
+                next_offset: log.next_offset,
+                stored_bytes: log.stored_bytes,
+            })),
             Err(error) if error.kind() != ErrorKind::LogNotFound => Err(unavailable(error)),
             _ => Ok(None),
         }
@@ -217,30 +236,46 @@ impl Entry {
         let key = names::key(&self.id);
         let mut record = Record::new(row.encode_to_vec()).with_key(key.clone());
         if row.is_unfinished() {
-            let state = if row.state() == State::Open { "open" } else { "committing" };
-            record = record.with_header(names::UNFINISHED, state);
+            let state = if row.state() == State::Open { OPEN } else { COMMITTING };
+            record = record.with_header(UNFINISHED, state);
         }
         let rows = self.table.rows().incarnation(row.place.incarnation);
         let mut write = rows.write().expect(key, Expect::from(seen.version));
+        let opens = row.state() == State::Open && seen.row.state() != State::Open;
+        if opens {
+            write = write.expect(DRAIN_KEY, Expect::from(None));
+        }
         if row.is_at_rest() {
             write = write.ttl(ROW_LIFETIME);
         }
         match write.put_record(record).commit().await {
             Ok(done) => Ok(Some(Seen { row, version: Some(done.first_offset), has_moved: false })),
-            Err(error) if error.kind() == ErrorKind::KeyMismatch => Ok(None),
+            Err(error) if error.kind() == ErrorKind::KeyMismatch => {
+                if opens {
+                    self.table.check_not_draining().await?;
+                }
+                Ok(None)
+            }
             Err(error) => Err(unavailable(error)),
         }
     }
 
-    /// Changes the row, starting from `seen`, and again if somebody else was faster.
-    pub async fn update(
+    /// Like [`Self::write`], for a caller's request, which can make the row larger.
+    pub async fn write_for(
         &self,
-        mut seen: Seen,
-        mut change: impl FnMut(&mut Row) -> Result<(), Refusal>,
-    ) -> Result<Seen, Refusal> {
+        call: &Call,
+        seen: &Seen,
+        mut row: Row,
+    ) -> Result<Option<Seen>, Refusal> {
+        call.gateway.transactions.usage.admit(call, self, seen, &mut row).await?;
+        self.write(seen, row).await
+    }
+
+    /// Makes a change that can't be refused, starting from `seen`, and again if somebody else was faster.
+    pub async fn apply(&self, mut seen: Seen, change: impl Fn(&mut Row)) -> Result<Seen, Refusal> {
         for _ in 0..MAX_ATTEMPTS {
             let mut row = seen.row.clone();
-            change(&mut row)?;
+            change(&mut row);
             if let Some(written) = self.write(&seen, row).await? {
                 return Ok(written);
             }
@@ -249,12 +284,20 @@ impl Entry {
         Err(contended())
     }
 
-    /// Like [`Self::update`], for a change that can't be refused.
-    pub async fn apply(&self, seen: Seen, change: impl Fn(&mut Row)) -> Result<Seen, Refusal> {
-        let change = |row: &mut Row| {
-            change(row);
-            Ok(())
-        };
-        self.update(seen, change).await
+    /// The same for a caller's request.
+    pub async fn update_for(
+        &self,
+        call: &Call,
+        mut change: impl FnMut(&mut Row) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        for _ in 0..MAX_ATTEMPTS {
+            let seen = self.read().await?;
+            let mut row = seen.row.clone();
+            change(&mut row)?;
+            if self.write_for(call, &seen, row).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(contended())
     }
 }

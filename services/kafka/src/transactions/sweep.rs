@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    finish, leftovers, names, offsets,
+    finish, leftovers, names,
     row::{Leftover, State, Transaction},
     store::{Entry, MAX_STAGED_BYTES, Seen, Table},
 };
@@ -116,6 +116,7 @@ pub async fn keep_sweeping(gateway: &Arc<Gateway>) -> Infallible {
 
 async fn keep_sweeping_table(gateway: &Arc<Gateway>, index: usize) -> Infallible {
     loop {
+        gateway.transactions.usage.forget(index);
         let mut sweep = Sweep::new(gateway, index);
         let mut has_failed = false;
         while owns(gateway, index) {
@@ -219,6 +220,8 @@ impl Sweep {
 
     /// Reads the rows that have changed. Returns whether the table exists.
     async fn catch_up(&mut self) -> Result<bool, Error> {
+        let usage = &self.gateway.transactions.usage;
+        let index = self.table.index;
         let scanner = match self.table.scan(self.next_offset).await {
             // A restored table can be shorter.
             Err(error) if error.kind() == ErrorKind::OutOfRange => None,
@@ -231,6 +234,11 @@ impl Sweep {
             self.next_offset = 0;
             self.mark = (0, Instant::now());
             self.watched.clear();
+            if is_replaced {
+                usage.forget(index);
+            } else {
+                usage.note_complete(index);
+            }
             return Ok(is_replaced);
         };
         let incarnation = scanner.header().incarnation;
@@ -240,10 +248,12 @@ impl Sweep {
             let Some(id) = names::id_of(&stored.key) else { continue };
             let earlier = self.watched.remove(id);
             if stored.deleted {
+                usage.note(index, id, None);
                 continue;
             }
             match self.table.decode(&stored, incarnation) {
                 Ok(seen) => {
+                    usage.note(index, id, Some(&seen.row));
                     let watched = Watched::of(seen, earlier, Instant::now());
                     self.watched.extend(watched.map(|watched| (id.to_owned(), watched)));
                 }
@@ -251,6 +261,7 @@ impl Sweep {
             }
         }
         self.next_offset = next_offset;
+        usage.note_complete(index);
         Ok(true)
     }
 
@@ -295,14 +306,21 @@ async fn work(
     chore: Chore,
     transaction: Transaction,
 ) -> Result<(), Refusal> {
-    if chore == Chore::Expire {
-        let why = "it was open for longer than its transaction.timeout.ms";
-        return offsets::abort(gateway, &entry.id, transaction, why).await;
-    }
     let seen = entry.read().await?;
     match chore {
         Chore::Finish if seen.row.is_in(State::Committing, transaction) => {
             finish::start(gateway, entry, seen);
+            Ok(())
+        }
+        Chore::Expire if seen.row.is_in(State::Open, transaction) => {
+            let producer = seen.row.producer;
+            let row = entry.apply(seen, |row| row.abort(transaction)).await?.row;
+            if row.is_in(State::Aborted, transaction) && row.producer != producer {
+                gateway.report(&format!(
+                    "aborted the transaction of {:?}: it was open for longer than its transaction.timeout.ms",
+                    entry.id
+                ));
+            }
             Ok(())
         }
         Chore::Finish | Chore::Expire => Ok(()),

@@ -10,9 +10,10 @@ use tokio::time::Instant;
 
 use super::{
     Connection,
-    connection::Late,
+    access::Title,
+    admission::{self, Size},
     names,
-    row::{Offset, Place, Producer, Row, Staging, State, Target, Transaction},
+    row::{Offset, Place, Producer, Quota, Row, Staging, State, Target, Transaction},
     sequences::{Ends, MAX_KEPT, Sequences},
     store::Seen,
     sweep::{Chore, MAX_STAGED_BYTES_PER_PRINCIPAL, Watched},
@@ -20,10 +21,10 @@ use super::{
 };
 use crate::refusal::Refusal;
 
-const OWN: Via = Via { connection: 1, challenged_in: None };
+const OWN: Via = Via { connection: 1, held_in: None };
 const INIT: Init<'static> = Init {
     principal: "billing",
-    administrator: false,
+    title: Title::None,
     presented: None,
     timeout_ms: 10_000,
     fresh_id: 7,
@@ -50,7 +51,7 @@ fn add(row: &mut Row, from: Sender<'_>, log: &str, nonce: u64, end: u64) -> Resu
     row.open(from, 0)?;
     if row.targets.is_empty() {
         let staging = row.staging.unwrap_or(Staging { nonce, incarnation: 1 });
-        row.stage_from(StagingEnd { staging, next_offset: end });
+        row.stage_from(StagingEnd { staging, next_offset: end, stored_bytes: 0 });
     }
     row.add_targets(targets([log.to_owned()]))
 }
@@ -86,37 +87,82 @@ fn an_exhausted_epoch_is_followed_by_a_new_producer_id() {
 }
 
 #[test]
-fn an_administrator_can_fence_an_id_without_taking_it() {
+fn an_administrator_frees_an_id_without_taking_it() {
     let mut row = open_row();
     let other = Init { principal: "other", ..INIT };
     assert_eq!(error(row.clone().init(other)), Some(TransactionalIdAuthorizationFailed));
-    row.init(Init { administrator: true, ..other }).unwrap();
+    for _ in 0..2 {
+        row.init(Init { principal: "root", title: Title::Administrator, ..INIT }).unwrap();
+    }
     assert_eq!(error(row.check(sender(&row))), Some(TransactionalIdAuthorizationFailed));
-    row.init(INIT).unwrap();
-    assert_eq!(row.check(sender(&row)), Ok(()));
+    row.clone().init(INIT).unwrap();
+    row.init(other).unwrap();
+    assert_eq!(error(row.init(INIT)), Some(TransactionalIdAuthorizationFailed));
 }
 
 #[test]
-fn a_connection_takes_over_only_by_repeating_its_request_within_one_transaction() {
-    let other = Connection::default();
-    let end = |row: &mut Row| {
-        let from = sender(row);
-        other.if_timely(Late::End, row.transaction(), |via| row.end(from, via, false, Some(0)))
-    };
+fn a_rule_with_own_takes_an_id_from_its_first_user() {
+    let mut row = open_row();
+    row.init(Init { principal: "other", title: Title::Owner, ..INIT }).unwrap();
+    assert_eq!((row.owner.as_str(), row.state()), ("other", State::Empty));
+}
+
+#[test]
+fn an_end_from_another_connection_than_the_transactions_own_has_to_be_held_in_it() {
     let mut row = open_row();
     let from = sender(&row);
-    assert_eq!(
-        end(&mut row.clone()),
-        Ok(()),
-        "nothing can be late in an epoch's first transaction"
-    );
+    let other = |held_in| Via { connection: 2, held_in };
+    let end = |row: &Row, via| error(row.clone().end(from, via, false, Some(0)));
+    assert_eq!(end(&row, other(None)), None, "nothing can be late in an epoch's first transaction");
     row.end(from, OWN, false, Some(0)).unwrap();
-    assert_eq!(error(end(&mut row)), Some(CoordinatorLoadInProgress));
+    assert_eq!(end(&row, other(None)), None, "a repetition changes nothing");
+    let first = row.transaction();
     row.open(from, 0).unwrap();
-    assert_eq!(error(end(&mut row)), Some(CoordinatorLoadInProgress), "its repetition is late");
-    assert_eq!(end(&mut row), Ok(()));
-    row.open(from, 0).unwrap();
-    assert_eq!(error(row.end(from, OWN, true, None)), Some(CoordinatorLoadInProgress));
+    assert_eq!(end(&row, OWN), None);
+    assert_eq!(end(&row, other(None)), Some(CoordinatorLoadInProgress));
+    assert_eq!(end(&row, other(Some(first))), Some(CoordinatorLoadInProgress));
+    assert_eq!(end(&row, other(Some(row.transaction()))), None);
+    row.trust(None);
+    assert_eq!(end(&row, OWN), None, "a connection that has closed takes nothing over");
+    row.trust(Some(2));
+    assert_eq!(end(&row, other(None)), None);
+    assert_eq!(end(&row, OWN), Some(CoordinatorLoadInProgress));
+}
+
+#[test]
+fn a_commit_can_be_followed_by_an_abort_only_if_the_next_transaction_was_refused() {
+    let mut row = open_row();
+    let from = sender(&row);
+    row.note_refusal(from);
+    row.end(from, OWN, true, Some(0)).unwrap();
+    row.complete(row.transaction(), &Ends::new());
+    assert_eq!(error(row.clone().end(from, OWN, false, None)), Some(InvalidTxnState));
+    row.note_refusal(from);
+    row.end(from, OWN, false, None).unwrap();
+    assert_eq!(row.state(), State::Committed);
+}
+
+#[test]
+fn partitions_of_one_owner_share_its_quota_and_each_has_its_own_limits() {
+    let owned = |owner, left_bytes| Target {
+        quota: Some(Quota { owner, left_bytes }),
+        ..Target::default()
+    };
+    let limited = Target { left_bytes: Some(60), left_records: Some(2), ..Target::default() };
+    let cases = [
+        (vec![owned(1, 100), owned(1, 90)], 50, 1, true),
+        (vec![owned(1, 100), owned(1, 90)], 51, 1, false),
+        (vec![owned(1, 100), owned(2, 90)], 90, 1, true),
+        (vec![owned(1, 100), owned(2, 90)], 91, 1, false),
+        (vec![limited, limited], 60, 2, true),
+        (vec![limited], 61, 2, false),
+        (vec![limited], 60, 3, false),
+    ];
+    for (all, bytes, records, fits) in cases {
+        let all = all.into_iter().enumerate().map(|(at, it)| (at.to_string(), it)).collect();
+        let checked = admission::check_all(&all, |_| Size { bytes, records }, u64::MAX);
+        assert_eq!(error(checked), (!fits).then_some(PolicyViolation), "{all:?}, {bytes}");
+    }
 }
 
 #[test]
@@ -132,6 +178,19 @@ fn the_offset_with_the_later_epoch_stays_whichever_arrives_last() {
         row.add_offsets(from, OWN, ("g", "m"), &offset(epoch)).unwrap();
     }
     assert_eq!(row.groups["g"].offsets, offset(9));
+}
+
+#[test]
+fn offsets_are_held_after_an_abort_even_on_the_connection_that_has_sent_the_last_ones() {
+    let mut row = open_row();
+    let from = sender(&row);
+    row.add_group("g").unwrap();
+    row.add_offsets(from, OWN, ("g", "m"), &offset(1)).unwrap();
+    row.end(from, OWN, false, Some(0)).unwrap();
+    row.open(from, 0).unwrap();
+    row.add_group("g").unwrap();
+    let late = row.add_offsets(from, OWN, ("g", "m"), &offset(2));
+    assert_eq!(error(late), Some(CoordinatorLoadInProgress));
 }
 
 #[test]
@@ -298,11 +357,11 @@ fn apply(row: &mut Row, event: &Event, step: u64) -> Result<(), Refusal> {
         Event::AddOffset { age } => {
             row.open(from(age), 0)?;
             row.add_group("g")?;
-            let via = Via { challenged_in: Some(row.transaction()), ..OWN };
+            let via = Via { held_in: Some(row.transaction()), ..OWN };
             row.add_offsets(from(age), via, ("g", "m"), &offset(step))?;
         }
         Event::End { age, commit, connection, is_repeated, has_staging } => {
-            let via = Via { connection, challenged_in: is_repeated.then_some(last) };
+            let via = Via { connection, held_in: is_repeated.then_some(last) };
             let staged_to = (has_staging && !row.targets.is_empty()).then_some(step);
             row.end(from(age), via, commit, staged_to)?;
         }

@@ -7,6 +7,7 @@ use prost::Message;
 use quorate_client::MAX_RECORD_BYTES;
 
 use super::{
+    access::Title,
     names,
     row::{Leftover, Offset, Place, Producer, Row, Staging, State, Target, Transaction},
     sequences::{Ends, Sequences},
@@ -32,14 +33,14 @@ pub struct Sender<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Via {
     pub connection: u64,
-    /// The transaction in which this connection was last told to repeat such a request.
-    pub challenged_in: Option<Transaction>,
+    /// The transaction in which the request was held, while its connection stayed open.
+    pub held_in: Option<Transaction>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Init<'a> {
     pub principal: &'a str,
-    pub administrator: bool,
+    pub title: Title,
     /// What a running producer presents to raise its own epoch.
     pub presented: Option<Producer>,
     pub timeout_ms: u32,
@@ -52,11 +53,18 @@ pub struct Init<'a> {
 pub struct StagingEnd {
     pub staging: Staging,
     pub next_offset: u64,
+    /// The size of all its records, which can include those of earlier transactions.
+    pub stored_bytes: u64,
+}
+
+/// Whether a request has to be [held](super::Connection::hold) before it can take effect.
+pub fn is_untrusted(refusal: &Refusal) -> bool {
+    refusal.error == Error::CoordinatorLoadInProgress
 }
 
 fn fenced() -> Refusal {
     let message = "the producer is fenced: another one has taken its id, or its transaction was aborted by a \
-                   timeout, a rebalance, a restore or a switch of sites";
+                   timeout, a restore or a switch of sites";
     Refusal::new(Error::ProducerFenced, message)
 }
 
@@ -70,13 +78,16 @@ impl Row {
     }
 
     fn belongs_to(owner: &str) -> Refusal {
-        let message = format!("the id is in use by the principal {owner:?}; choose another one");
+        let message = format!(
+            "the id is in use by the principal {owner:?}; choose another one, or let an administrator \
+             initialize it once, which frees it"
+        );
         Refusal::new(Error::TransactionalIdAuthorizationFailed, message)
     }
 
     /// InitProducerId. Returns the producer's id and epoch.
     pub fn init(&mut self, init: Init<'_>) -> Result<Producer, Refusal> {
-        if !self.is_visible_to(init.principal, init.administrator) {
+        if !self.is_visible_to(init.principal, init.title != Title::None) {
             return Err(Self::belongs_to(&self.owner));
         }
         if let (Some(current), Some(presented)) = (self.producer, init.presented)
@@ -87,14 +98,18 @@ impl Row {
         if self.state() == State::Committing {
             return Err(still_committing());
         }
+        let is_new = self.producer.is_none();
         self.fence();
         let raised = self.producer.filter(|producer| producer.epoch <= LAST_EPOCH);
         let producer = raised.unwrap_or(Producer { id: init.fresh_id, epoch: 0 });
         self.producer = Some(producer);
         self.previous = init.presented;
-        if self.owner.is_empty() {
-            self.owner = init.principal.to_owned();
+        if init.title != Title::Administrator || is_new {
+            init.principal.clone_into(&mut self.owner);
+        } else if self.owner != init.principal {
+            self.owner.clear();
         }
+        self.was_refused = false;
         self.principal = init.principal.to_owned();
         self.timeout_ms = init.timeout_ms;
         self.ending_connection = None;
@@ -138,10 +153,23 @@ impl Row {
             State::Empty | State::Committed | State::Aborted => {
                 self.number += 1;
                 self.started_ms = now_ms;
+                self.was_refused = false;
                 self.set_state(State::Open);
             }
         }
         Ok(())
+    }
+
+    /// A request about the open transaction has come on this connection, so every earlier EndTxn on it has arrived.
+    pub fn trust(&mut self, connection: Option<u64>) {
+        if self.ending_connection.is_some() && connection.is_some() {
+            self.ending_connection = connection;
+        }
+    }
+
+    /// A request that would have opened a transaction was refused.
+    pub fn note_refusal(&mut self, sender: Sender<'_>) {
+        self.was_refused |= self.check(sender).is_ok() && !self.is_unfinished();
     }
 
     /// Begins the open transaction's range in a staging log.
@@ -223,14 +251,17 @@ impl Row {
             (State::Open, _)
             | (State::Committing | State::Committed, true)
             | (State::Aborted, false) => {}
+            (State::Empty | State::Committed, false) if self.was_refused => return Ok(()),
             (state, _) => {
                 let verb = if commit { "commit" } else { "abort" };
                 let message = format!("there is no transaction to {verb}: the state is {state:?}");
                 return Err(Refusal::new(Error::InvalidTxnState, message));
             }
         }
+        if self.state() == State::Open {
+            self.check_timely(self.ending_connection, via)?;
+        }
         // A repetition takes over too, because another one may still be on its way on the previous connection.
-        self.check_timely(self.ending_connection, via)?;
         self.ending_connection = Some(via.connection);
         if self.state() != State::Open {
             return Ok(());
@@ -243,23 +274,23 @@ impl Row {
         if commit {
             self.set_state(State::Committing);
         } else {
-            // The client may have given up on a TxnOffsetCommit without closing that connection.
-            self.offsets_connection = Some(NO_CONNECTION);
+            // A client may abort while its TxnOffsetCommit is still on its way.
+            if !self.groups.is_empty() {
+                self.offsets_connection = Some(NO_CONNECTION);
+            }
             self.close(State::Aborted, &Ends::new());
         }
         Ok(())
     }
 
-    /// A request on which its client has given up could take effect in the next transaction. So only one connection is
-    /// trusted. Another one takes over by repeating its request within one transaction, which proves that the client
-    /// still waits for it. Holding the request would prove nothing, because the end of its connection can be as late as
-    /// the request itself.
+    /// A request on which its client has given up could take effect in the next transaction. A connection keeps its
+    /// order, so the trusted one has no such request. One from elsewhere first has to be held within this transaction.
     fn check_timely(&self, trusted: Option<u64>, via: Via) -> Result<(), Refusal> {
         let is_trusted = trusted.is_none_or(|trusted| trusted == via.connection);
-        if is_trusted || via.challenged_in == Some(self.transaction()) {
+        if is_trusted || via.held_in == Some(self.transaction()) {
             return Ok(());
         }
-        let message = "the request has come on a new connection; repeat it there";
+        let message = "the request was ignored, because it belongs to an earlier transaction";
         Err(Refusal::new(Error::CoordinatorLoadInProgress, message))
     }
 
@@ -355,6 +386,7 @@ impl Row {
         }
         self.groups.clear();
         self.is_over_quota = false;
+        self.staged_bytes = 0;
         self.set_state(outcome);
     }
 

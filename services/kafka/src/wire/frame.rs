@@ -1,21 +1,23 @@
 //! Reads frames within one memory budget for all connections. Only bytes that have arrived count, so a length that a
 //! client merely claims takes nothing from the others.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use kafka_protocol::messages::ApiKey;
+use quorate_budget::{Account, Budget, Share};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
-    sync::{OwnedSemaphorePermit, Semaphore},
     time::{self, Instant},
 };
 
 use super::Closed;
+use crate::security::Pace;
 
 /// Kafka's default for `socket.request.max.bytes`, which clients rely on.
 pub(crate) const MAX_FRAME_BYTES: usize = 100 << 20;
 
-const BUDGET_BYTES: usize = 24 << 20;
+const BUDGET_BYTES: usize = 28 << 20;
 
 /// Each request may take this much outside the budget, so heartbeats never wait for bulk data.
 const FREE_BYTES: usize = 16 << 10;
@@ -33,57 +35,44 @@ const FRAME_WITHIN: Duration = Duration::from_secs(30);
 const TLS_RECORD: [u8; 2] = [0x16, 0x03];
 
 /// The memory for requests.
-pub(crate) struct Budget {
-    bytes: Arc<Semaphore>,
-    /// One request at a time may exceed the budget. Otherwise partly read frames could wait for each other.
-    overdraft: Arc<Semaphore>,
+pub(crate) fn budget() -> Budget {
+    Budget::new(BUDGET_BYTES)
 }
 
-impl Default for Budget {
-    fn default() -> Self {
-        let (bytes, overdraft) = (Semaphore::new(BUDGET_BYTES), Semaphore::new(1));
-        Self { bytes: Arc::new(bytes), overdraft: Arc::new(overdraft) }
-    }
+/// One request's memory.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    share: Share,
+    /// A large Produce request's part of its tenant's pace.
+    paced: Option<Share>,
 }
 
-/// One request's share of the budget.
-#[derive(Debug, Default)]
-pub(crate) struct Share {
-    pub permits: Vec<OwnedSemaphorePermit>,
-    overdrawn: bool,
-}
-
-impl Share {
+impl Memory {
     /// Waits until the request may take `bytes` more.
-    pub async fn grow(&mut self, budget: &Budget, bytes: usize) {
-        if self.overdrawn || bytes <= FREE_BYTES {
-            return;
+    pub async fn grow(&mut self, bytes: usize) {
+        if bytes > FREE_BYTES {
+            self.share.grow(bytes).await;
         }
-        // More than the whole budget is never granted, and leaves the overdraft.
-        let wanted = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let permit = tokio::select! {
-            biased;
-            permit = budget.bytes.clone().acquire_many_owned(wanted), if bytes <= BUDGET_BYTES => permit,
-            permit = budget.overdraft.clone().acquire_owned() => {
-                self.overdrawn = true;
-                permit
-            }
-        };
-        self.permits.push(permit.expect("the budget is never closed"));
+    }
+
+    pub fn into_shares(self) -> Vec<Share> {
+        [self.share].into_iter().chain(self.paced).collect()
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub bytes: Bytes,
-    pub share: Share,
+    pub memory: Memory,
 }
 
 impl Frame {
-    /// Reads a frame of at most `limit` bytes, which has to begin within `idle`.
+    /// Reads a frame of at most `limit` bytes, which has to begin within `idle`. A tenant with a `pace` waits
+    /// before a Produce request is read, so that its backlog stays in its own process.
     pub async fn read(
         input: &mut (impl AsyncRead + Unpin),
-        budget: &Budget,
+        account: &Account,
+        pace: impl FnOnce() -> Option<Pace>,
         limit: usize,
         idle: Duration,
     ) -> Result<Self, Closed> {
@@ -99,14 +88,24 @@ impl Frame {
         }
         let slow =
             |_| Closed::Because(format!("a request took more than {FRAME_WITHIN:?} to arrive"));
+        let mut buffer = Vec::new();
+        let mut memory = Memory { share: account.share(), paced: None };
+        if length > FREE_BYTES
+            && let Some(pace) = pace()
+        {
+            let key = time::timeout(FRAME_WITHIN, input.read_i16()).await.map_err(slow)??;
+            buffer.put_i16(key);
+            if key == ApiKey::Produce as i16 {
+                memory.paced = Some(pace.requests.take(length).await);
+            }
+        }
         let mut deadline = Instant::now() + FRAME_WITHIN;
-        let (mut buffer, mut share) = (Vec::new(), Share::default());
-        while buffer.len() < length {
-            let step = STEP_BYTES.min(length - buffer.len());
-            let (end, began) = (buffer.len() + step, Instant::now());
+        for start in (0..length).step_by(STEP_BYTES) {
+            let end = length.min(start + STEP_BYTES);
             // The first step is charged after it has arrived, the others before.
-            if !buffer.is_empty() {
-                share.grow(budget, step).await;
+            if start > 0 {
+                let began = Instant::now();
+                memory.grow(end - start).await;
                 deadline += began.elapsed();
             }
             if buffer.capacity() < end {
@@ -121,8 +120,8 @@ impl Frame {
                 }
             }
         }
-        share.grow(budget, length.min(STEP_BYTES)).await;
-        Ok(Self { bytes: buffer.into(), share })
+        memory.grow(length.min(STEP_BYTES)).await;
+        Ok(Self { bytes: buffer.into(), memory })
     }
 }
 
@@ -138,29 +137,35 @@ mod tests {
     }
 
     async fn read(mut input: impl AsyncRead + Unpin, budget: &Budget) -> Result<Frame, Closed> {
-        Frame::read(&mut input, budget, MAX_FRAME_BYTES, Duration::from_secs(600)).await
+        Frame::read(
+            &mut input,
+            &budget.account(""),
+            || None,
+            MAX_FRAME_BYTES,
+            Duration::from_secs(600),
+        )
+        .await
     }
 
     #[tokio::test]
     async fn frames_end_exactly_where_their_length_says() {
         let lengths = [0, 1, STEP_BYTES, STEP_BYTES + 1, 3 * FIRST_BYTES];
-        let (sent, budget) = (lengths.map(framed).concat(), Budget::default());
+        let (sent, budget) = (lengths.map(framed).concat(), budget());
         let mut input = &sent[..];
         for length in lengths {
             assert_eq!(read(&mut input, &budget).await.unwrap().bytes, framed(length)[4..]);
         }
         assert!(matches!(read(&framed(9)[..8], &budget).await, Err(Closed::Gone)));
-        assert_eq!(budget.bytes.available_permits(), BUDGET_BYTES);
+        assert_eq!(budget.used_bytes(), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_claimed_length_takes_nothing_from_the_budget_and_times_out() {
-        let (budget, (mut client, server)) = (Budget::default(), tokio::io::duplex(64));
+        let (budget, (mut client, server)) = (budget(), tokio::io::duplex(64));
         client.write_u32(MAX_FRAME_BYTES as u32).await.unwrap();
         let meanwhile = async {
             time::sleep(FRAME_WITHIN / 2).await;
-            assert_eq!(budget.bytes.available_permits(), BUDGET_BYTES);
-            assert_eq!(budget.overdraft.available_permits(), 1);
+            assert_eq!(budget.used_bytes(), 0);
         };
         let (frame, ()) = tokio::join!(read(server, &budget), meanwhile);
         assert!(frame.unwrap_err().to_string().contains("to arrive"));
@@ -170,7 +175,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_one_frame_exceeds_the_budget_and_small_ones_still_pass() {
-        let (large, budget) = (framed(BUDGET_BYTES + (1 << 20)), Budget::default());
+        let (large, budget) = (framed(BUDGET_BYTES + (1 << 20)), budget());
         let first = read(&large[..], &budget).await.unwrap();
         let mut second = std::pin::pin!(read(&large[..], &budget));
         assert!(time::timeout(FRAME_WITHIN * 2, &mut second).await.is_err());

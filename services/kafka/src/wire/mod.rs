@@ -6,6 +6,7 @@ mod frame;
 mod layout;
 #[cfg(test)]
 mod limit_tests;
+mod lookahead;
 mod outgoing;
 #[cfg(test)]
 mod tests;
@@ -21,8 +22,9 @@ use kafka_protocol::{
 
 pub(crate) use self::{
     apis::{OFFSETS_BY_ID_SINCE, api_versions},
-    frame::{Budget, Frame, MAX_FRAME_BYTES},
+    frame::{Frame, MAX_FRAME_BYTES, budget},
     layout::MAX_ELEMENTS,
+    lookahead::Lookahead,
     outgoing::Outgoing,
     translate::{id_as_name, id_in_name},
 };

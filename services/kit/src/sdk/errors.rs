@@ -10,6 +10,8 @@ use crate::{
     shell,
 };
 
+const ALLOW: &str =
+    "an administrator can allow it with quorate --profile ADMIN_PROFILE --no-env access add";
 const LIST_TOPICS: &str = "quorate topic list shows the existing topics";
 
 impl From<Error> for Failure {
@@ -81,10 +83,9 @@ fn connection_advice(failure: ConnectionFailure) -> Option<&'static str> {
     })
 }
 
-/// The arguments of `quorate access add` that allow what a node has refused.
-fn missing_grant(error: &Error) -> Option<String> {
-    let ErrorReason::MissingRule { principal, rule } = error.reason()? else { return None };
-    Some(format!("--allow {} {}", shell::word(rule), shell::operand(principal)))
+/// The advice for a principal that lacks a rule.
+pub fn advice_to_allow(principal: &str, rule: &str) -> String {
+    format!("{ALLOW} --allow {} {}", shell::word(rule), shell::operand(principal))
 }
 
 /// What the user can do; `None` if the message is enough.
@@ -113,10 +114,10 @@ fn advice(error: &Error) -> Option<String> {
         ErrorKind::NotAuthenticated => {
             "name a certificate with --certificate and --tls-key, or a token with --token-file".into()
         }
-        ErrorKind::NotAllowed => format!(
-            "an administrator can allow it with quorate --profile ADMIN_PROFILE --no-env access add {}",
-            missing_grant(error).as_deref().unwrap_or("NAME --allow RULE")
-        ),
+        ErrorKind::NotAllowed => match error.reason() {
+            Some(ErrorReason::MissingRule { principal, rule }) => advice_to_allow(principal, rule),
+            _ => format!("{ALLOW} NAME --allow RULE"),
+        },
         ErrorKind::LogNotFound => {
             "quorate log list shows the existing logs, quorate log create creates one".into()
         }

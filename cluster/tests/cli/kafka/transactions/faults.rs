@@ -1,6 +1,11 @@
 //! Commits that are interrupted after some of their partitions have been published.
 
+use std::time::Duration;
+
 use kafka_protocol::ResponseError::*;
+use prost::Message;
+use quorate_client::{ClaimOptions, Consistency, CursorMode, CursorPlace};
+use quorate_proto::kafka::{TRANSACTION_TABLES, transaction_table};
 
 use super::{
     BOTH, OPTION, await_cleanup,
@@ -10,15 +15,56 @@ use super::{
 use crate::{
     cluster::Cluster,
     kafka::{groups::client::result, harness::Gateway},
+    sites::block_on,
 };
 
-/// Makes `out/1` refuse a batch of two records.
-pub(super) fn block(cluster: &Cluster) {
-    cluster.ok(&["log", "retention", "out/1", "--max-records", "1", "--refuse-when-full"]);
+/// The fields of a transaction's row that name its cursors.
+#[derive(Message)]
+struct Row {
+    #[prost(uint64, tag = "7")]
+    number: u64,
+    #[prost(message, optional, tag = "10")]
+    staging: Option<Staging>,
+}
+
+#[derive(Message)]
+struct Staging {
+    #[prost(fixed64, tag = "1")]
+    nonce: u64,
+}
+
+const BLOCKER: &str = "a gateway that hangs";
+
+/// Makes the commit of the producer's open transaction wait for `out/1`, by claiming its cursor there. Unlike a fence,
+/// that can be undone.
+fn block(cluster: &Cluster, producer: &Producer) {
+    let id = producer.id.as_str();
+    let table = transaction_table(crc32c::crc32c(id.as_bytes()) as usize % TRANSACTION_TABLES);
+    let client = cluster.client();
+    block_on(async {
+        let table = client.table(&table);
+        let found = table.get(format!("id/{id}"), &Consistency::linearizable()).await.unwrap();
+        let Row { number, staging } = Row::decode(found.row.unwrap().value).unwrap();
+        let cursor = format!("_progress.txn.{:016x}.{number}", staging.unwrap().nonce);
+        let options = ClaimOptions {
+            worker: BLOCKER.to_owned(),
+            lease: Duration::from_secs(24 * 3600),
+            create: Some((CursorMode::Ordered, CursorPlace::End)),
+            ..ClaimOptions::default()
+        };
+        client.claim("out/1", &cursor, &options).await.unwrap();
+    });
 }
 
 pub(super) fn unblock(cluster: &Cluster) {
-    cluster.ok(&["log", "retention", "out/1", "--none"]);
+    let client = cluster.client();
+    block_on(async {
+        for cursor in client.cursors("out/1").await.unwrap() {
+            if cursor.claims.iter().any(|claim| claim.worker == BLOCKER) {
+                client.delete_cursor("out/1", &cursor.name).await.unwrap();
+            }
+        }
+    });
 }
 
 /// Sends a commit that publishes `out`, and then waits for `out/1`. The request stays unanswered.
@@ -27,7 +73,7 @@ pub(super) fn commit_half(cluster: &Cluster, producer: &mut Producer) {
     for log in BOTH {
         producer.produce(log, &["a", "b"]).unwrap();
     }
-    block(cluster);
+    block(cluster, producer);
     producer.connection.send(3, &producer.end_request(true));
     cluster.wait("the first partition", |cluster| cluster.next_offset("out") == 2);
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError::*;
-use quorate_client::{Client, Consistency, OnFull, Retention, table::Row};
+use quorate_client::{Consistency, OnFull, Retention, table::Row};
 
 use super::{
     client::{LONG_MS, Producer},
@@ -20,12 +20,8 @@ const TWO_WEEKS_MS: u64 = 14 * 24 * 3_600_000;
 /// The field `is_over_quota` of a row, set to `true`.
 const OVER_QUOTA: &[u8] = b"\x90\x01\x01";
 
-fn client(cluster: &Cluster) -> Client {
-    Client::builder().endpoints(cluster.endpoints().split(',')).build().unwrap()
-}
-
 fn row(cluster: &Cluster) -> Row {
-    let table = client(cluster).table(TABLE);
+    let table = cluster.client().table(TABLE);
     block_on(table.get(KEY, &Consistency::linearizable())).unwrap().row.unwrap()
 }
 
@@ -40,7 +36,7 @@ fn a_full_staging_log_refuses_batches_until_the_producer_aborts() {
     let mut producer = Producer::start(gateway.connect(), ID);
     producer.write(&["out"], "fits");
     let staging = staging_logs(&cluster).remove(0);
-    let described = block_on(client(&cluster).describe_log(&staging, &Consistency::linearizable()));
+    let described = block_on(cluster.client().describe_log(&staging, &Consistency::linearizable()));
     let limits = Retention::of(&described.unwrap().0).unwrap();
     assert_eq!((limits.max_bytes, limits.on_full), (Some(1 << 30), OnFull::RefuseAppends));
 
@@ -63,7 +59,7 @@ fn a_transaction_over_its_principals_quota_stages_no_more_but_the_next_one_does(
     producer.write(&["out"], "staged");
     // As the sweep does when the principal's staging logs exceed 4 GiB.
     let marked = [&row(&cluster).value[..], OVER_QUOTA].concat();
-    block_on(client(&cluster).table(TABLE).write().put(KEY, marked).commit()).unwrap();
+    block_on(cluster.client().table(TABLE).write().put(KEY, marked).commit()).unwrap();
 
     assert_eq!(producer.on(gateway.connect()).produce("out", &["more"]), Err(PolicyViolation));
     producer.abort().unwrap();
@@ -87,7 +83,7 @@ fn an_id_expires_only_when_nothing_depends_on_it_and_is_then_unknown() {
         .wait("the row to be at rest", |cluster| expires_after_ms(cluster) == Some(TWO_WEEKS_MS));
     assert!(staging_logs(&cluster).is_empty());
 
-    let table = client(&cluster).table(TABLE);
+    let table = cluster.client().table(TABLE);
     let shortened = table.write().ttl(Duration::from_secs(1)).put(KEY, row(&cluster).value);
     block_on(shortened.commit()).unwrap();
     cluster.wait("the expiry", |_| producer.describe().err() == Some(TransactionalIdNotFound));
