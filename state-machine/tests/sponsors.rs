@@ -1,4 +1,4 @@
-//! Who is charged for a principal. Every history is also applied in one batch, with the same result.
+//! The sponsor that is charged for a principal. Every history is also applied in one batch, with the same result.
 
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Quotas, RevokedCertificate, Rule},

@@ -73,9 +73,9 @@ impl Reader {
     /// A caller on a slow line gets the time that any slow transfer gets.
     pub(super) fn is_stalled(&self) -> bool {
         let is_slow = self.line.age().is_some_and(|age| age < STALLED_AFTER);
-        let patience = if is_slow { LONGEST_TRANSFER } else { STALLED_AFTER };
+        let limit = if is_slow { LONGEST_TRANSFER } else { STALLED_AFTER };
         let unread = self.unread.lock();
-        !unread.is_empty() && unread.since.elapsed() >= patience
+        !unread.is_empty() && unread.since.elapsed() >= limit
     }
 
     pub(super) fn close_if_needed(&self) {

@@ -1,4 +1,4 @@
-//! Who may use a transactional id, and for which logs.
+//! The permission checks for a transactional id and its logs.
 
 use kafka_protocol::ResponseError;
 use quorate_proto::kafka::TRANSACTION_RULE_PREFIX;

@@ -150,7 +150,8 @@ mod tests {
     #[tokio::test]
     async fn frames_end_exactly_where_their_length_says() {
         let lengths = [0, 1, STEP_BYTES, STEP_BYTES + 1, 3 * FIRST_BYTES];
-        let (sent, budget) = (lengths.map(framed).concat(), budget());
+        let sent = lengths.map(framed).concat();
+        let budget = budget();
         let mut input = &sent[..];
         for length in lengths {
             assert_eq!(read(&mut input, &budget).await.unwrap().bytes, framed(length)[4..]);
@@ -175,7 +176,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_one_frame_exceeds_the_budget_and_small_ones_still_pass() {
-        let (large, budget) = (framed(BUDGET_BYTES + (1 << 20)), budget());
+        let large = framed(BUDGET_BYTES + (1 << 20));
+        let budget = budget();
         let first = read(&large[..], &budget).await.unwrap();
         let mut second = std::pin::pin!(read(&large[..], &budget));
         assert!(time::timeout(FRAME_WITHIN * 2, &mut second).await.is_err());
