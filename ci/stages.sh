@@ -30,6 +30,7 @@ LONG_TESTS=(
   kafka::churn::
   kill_points::death_at_every_step
   large::a_million_operations
+  missing_group::restore::a_decided_commit_waits
   placement::plan::tests::a_hundred_nodes
   placement_status::the_checks_follow_a_group
   sdk::copies::cuts_add_up

@@ -13,7 +13,10 @@ use quorate_state_machine::{
         Acknowledge, AppendPart, ClaimRecords, CommitCursor, CursorId, Decided, DeleteCursor,
         Release, SetCursor,
     },
-    cursor::{Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start},
+    cursor::{
+        Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start,
+        TRANSACTION_PREFIX,
+    },
     level::FormatLevel,
     limits::{MAX_ACKS, MAX_CURSOR_STATE_BYTES, MAX_WORKER_BYTES, check_page_size},
     read::CursorDescription,
@@ -24,7 +27,7 @@ use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    levels, read,
+    levels, read, refill,
 };
 use crate::observe::metrics::Name;
 
@@ -182,8 +185,12 @@ pub(super) async fn claim(
             .filter(|most| *most > 0 && counts_precisely(context, group)),
         create,
     };
+    let log = id.log.clone();
     let command = ClaimRecords { id, ask };
-    let done = context.execute(group, caller.asks(command), deadline).await;
+    let mut done = context.execute(group, caller.asks(command), deadline).await;
+    if request.cursor.starts_with(TRANSACTION_PREFIX) {
+        done = refill::review(context, group, &log, done);
+    }
     let counted = match &done {
         Ok((_, (_, claimed))) if claimed.claim.is_none() => "nothing",
         Ok(_) => "handed",
@@ -381,8 +388,13 @@ pub(super) async fn commit(
     let has_level = context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
     let decided = request.decided.filter(|_| has_level);
     let decided = decided.map(|wire| Decided { replaces_epoch: wire.replaces_epoch });
+    let log = id.log.clone();
     let command = CommitCursor { id, offset: Offset(offset), epoch, state, decided };
-    let (outcome, incarnation) = context.execute(group, caller.asks(command), deadline).await?;
+    let mut done = context.execute(group, caller.asks(command), deadline).await;
+    if request.decided.is_some() {
+        done = refill::review(context, group, &log, done);
+    }
+    let (outcome, incarnation) = done?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(CommitCursorResponse { position, stamp })
 }

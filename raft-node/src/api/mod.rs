@@ -56,6 +56,7 @@ pub mod presence;
 pub mod read;
 pub mod receipts;
 mod recent;
+mod refill;
 pub mod relay;
 mod request_stream;
 mod restore_group;

@@ -3,6 +3,7 @@
 use std::fs;
 
 use quorate_local::Process;
+use quorate_proto::kafka::{TRANSACTION_TABLES, transaction_table};
 use serde_json::{Value, json};
 
 use super::{
@@ -13,6 +14,7 @@ use crate::{
     kafka::{
         groups::client::{Member, TOPIC},
         harness::Gateway,
+        transactions::client::Producer,
     },
     placement_services::{group_of, holders},
     restore::survivors::salvage_with,
@@ -307,6 +309,36 @@ fn a_topic_without_a_survivor_gets_its_partitions_and_offsets_back_from_a_runnin
     for log in &logs {
         assert_eq!(target.ok(&["read", log]), "first\nsecond\nthird\n");
     }
+}
+
+#[test]
+fn a_decided_commit_waits_for_the_logs_that_the_archive_brings_back() {
+    let mut cluster = with_logs();
+    let gateway = Gateway::start(&cluster, &["--kafka-transactions"]);
+    let mut producers = (0..).map(|number| {
+        let id = format!("booking-{number}");
+        let table = transaction_table(crc32c::crc32c(id.as_bytes()) as usize % TRANSACTION_TABLES);
+        (Producer::start(gateway.connect(), &id), table)
+    });
+    let (mut producer, _) = producers.find(|(_, table)| group_of(&cluster, table) == 1).unwrap();
+    let folder = cluster.path("archive").display().to_string();
+    cluster.ok(&["archive", "run", "--to", &folder, "--once"]);
+    producer.write(&["here", "yonder"], "booked");
+
+    (3..=5).for_each(|node| cluster.kill_node(node));
+    damage_replica(&cluster, 3, 2);
+    cluster.start_node(3);
+    let mut connection = gateway.connect();
+    cluster.wait("the decision", |c| {
+        connection.call(3, &producer.end_request(true));
+        text(&c.quorate(&["read", "here"]).stdout) == "before\nbooked\n"
+    });
+    fails_with(&cluster, &RESTORE, "no usable replica");
+    cluster.ok(&[&RESTORE[..], &["--force"]].concat());
+    gateway.await_line("from the archive is unfinished");
+    cluster.ok(&[&RESTORE[..], &["--archive", &folder]].concat());
+    cluster.wait("the rest of the commit", |c| c.ok(&["read", "yonder"]) == "before\nbooked\n");
+    assert_eq!(cluster.ok(&["read", "here"]), "before\nbooked\n");
 }
 
 #[test]

@@ -31,7 +31,7 @@ use crate::{
         access::Credentials,
         context::{Context, Deadline},
         errors::{self, ApiError},
-        levels, links, read,
+        levels, links, read, refill,
     },
     layout::covers,
     runtime,
@@ -252,7 +252,7 @@ impl Export {
         match open.history {
             // An archive keeps its earlier rounds when it follows a fork. A mirror would drop records.
             Some(point) if link.is_none() && was_restored(point.term, term) => {
-                past::check_refilled(context, group, &view)?;
+                refill::check_finished(context, group, &view)?;
             }
             Some(point) => past::check_history(&view, point)?,
             None => {}

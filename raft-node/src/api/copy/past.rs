@@ -1,6 +1,6 @@
 //! How the past of an export's caller relates to that of this group.
 
-use std::{fmt::Display, time::Duration};
+use std::fmt::Display;
 
 use quorate_proto::{
     copy::v1::{self as wire, KnownLog},
@@ -10,7 +10,6 @@ use quorate_proto::{
 use quorate_state_machine::{
     history::HistoryPoint,
     level::FormatLevel,
-    limits::MAX_PAGE,
     lineage::{self, Ancestor, Lineage},
     outcome::LogDescription,
     read::{LogRange, StoredBatch},
@@ -20,13 +19,7 @@ use quorate_state_machine::{
 };
 
 use super::rest::ReadBatches;
-use crate::{
-    api::{context::Context, errors::ApiError, levels, logs},
-    runtime,
-};
-
-/// A group that was restored without logs waits this long for them. After that it is meant to be empty.
-const REFILLED_WITHIN: Duration = Duration::from_secs(600);
+use crate::api::{context::Context, errors::ApiError, levels, logs};
 
 const _: () = assert!(lineage::MAX_ANCESTORS == quorate_proto::lineage::MAX_ANCESTORS);
 
@@ -76,42 +69,6 @@ pub(super) fn check_history(view: &ReadView, point: wire::HistoryPoint) -> Resul
         "group {} lacks the entry {}.{} that was copied from it",
         point.group, point.term, point.log_index
     )))
-}
-
-/// Fails while a group that was restored without a survivor is getting its logs from an archive.
-/// An archiver would take them for deleted, and its rounds for complete.
-pub(super) fn check_refilled(
-    context: &Context,
-    group: GroupId,
-    view: &ReadView,
-) -> Result<(), ApiError> {
-    let restore = context.replicas.placement().and_then(|map| map.restore_of(group.0).copied());
-    let Some(restore) = restore.filter(|restore| restore.survivor_generation.is_none()) else {
-        return Ok(());
-    };
-    let age = Duration::from_millis(context.access.wall_ms().saturating_sub(restore.time_ms));
-    let is_refilled = runtime::in_place(|| -> Result<bool, ViewError> {
-        // Logs that applications have created again don't count. Restored ones have a lineage.
-        let has_begun =
-            age >= REFILLED_WITHIN || has_log(view, |log| log.lineage.last().is_some())?;
-        Ok(has_begun && !has_log(view, |log| log.copying.is_some())?)
-    })?;
-    if is_refilled {
-        return Ok(());
-    }
-    let why = format!("the restore of group {group} from the archive is unfinished");
-    Err(ApiError::of(ErrorKind::Unavailable, why))
-}
-
-fn has_log(view: &ReadView, is_wanted: fn(&LogDescription) -> bool) -> Result<bool, ViewError> {
-    let mut page = view.list("", None, MAX_PAGE)?;
-    while let Some(last) = page.last() {
-        if page.iter().any(is_wanted) {
-            return Ok(true);
-        }
-        page = view.list("", Some(last.name.as_str()), MAX_PAGE)?;
-    }
-    Ok(false)
 }
 
 /// The offset below which the caller's log has the records of `log`. `None`: they are unrelated.
