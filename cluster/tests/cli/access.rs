@@ -73,7 +73,8 @@ fn a_sponsor_and_an_exclusive_group_are_shown_and_explained() {
     issue(&cluster, &token);
     let output = with_token(&cluster, &token, &words("access add app --allow own:kafka:b.eu"));
     assert!(output.status.success(), "{output:?}");
-    refused(&cluster, &token, &words("access add app --allow own:kafka:other"));
+    let refusal = refused(&cluster, &token, &words("access add app --allow own:kafka:other"));
+    assert!(refusal.contains("ask an administrator") && !refusal.contains("admin:"), "{refusal}");
     assert_eq!(cluster.ok(&words("access explain app own kafka:b.eu")), "yes: own:kafka:b.eu\n");
 
     let shown = cluster.ok(&words("access show app"));

@@ -145,6 +145,9 @@ fn a_refusal_names_all_permissions_of_a_lock() {
     assert!(refusal.contains(rule) && !refusal.contains("view"), "{refusal}");
     cluster.ok(&["access", "add", "job", "--allow", rule]);
     cluster.ok(&words);
+
+    cluster.ok(&["access", "add", "job", "--allow", "read,fence:_locks/deleted"]);
+    cluster.ok(&["--token-file", &file, "lock", "deleted", "--", "true"]);
 }
 
 #[test]

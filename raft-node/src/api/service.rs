@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_proto::v1::{self as wire, log_service_server::LogService};
+use quorate_proto::{
+    route::LOCK_PREFIX,
+    v1::{self as wire, log_service_server::LogService},
+};
 use quorate_state_machine::{
     access::Action,
     cursor::{KAFKA_PREFIX, PROGRESS_PREFIX, TRANSACTION_PREFIX},
@@ -212,7 +215,6 @@ impl LogService for Logs {
 }
 
 needs! {
-    wire::CreateLogRequest => Create on name;
     wire::TrimLogRequest => Trim on name;
     wire::DeleteLogRequest => Delete on name;
     wire::FenceRequest => Fence on log;
@@ -227,6 +229,17 @@ needs! {
     wire::SetTableLimitsRequest => Configure on name;
     wire::DescribeCursorsRequest => View on log, only_reads;
     wire::AssignPartitionRequest => Read on log;
+}
+
+/// Whoever may take a lock may create it again. Apply checks that the log has nothing but a lock's defaults.
+impl Needs for wire::CreateLogRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.push((Action::Create, Some(self.name.as_str())));
+    }
+
+    fn instead(&self) -> Option<Action> {
+        self.name.starts_with(LOCK_PREFIX).then_some(Action::Fence)
+    }
 }
 
 impl Needs for wire::SetCursorRequest {

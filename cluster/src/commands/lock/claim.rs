@@ -127,7 +127,7 @@ impl<'a> Lock<'a> {
     fn lacks_permission(&self, error: &Error) -> Option<Failure> {
         let ErrorReason::MissingRule { principal, .. } = error.reason()? else { return None };
         let log = &self.log;
-        let what = format!("{principal:?} needs the actions create, read and fence on log {log:?}");
+        let what = format!("{principal:?} lacks a permission that a lock needs on log {log:?}");
         let advice = sdk::advice_to_allow(principal, &format!("create,read,fence:{log}"));
         Some(Failure::refused(what).advise(advice))
     }

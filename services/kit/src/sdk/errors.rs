@@ -115,6 +115,10 @@ fn advice(error: &Error) -> Option<String> {
             "name a certificate with --certificate and --tls-key, or a token with --token-file".into()
         }
         ErrorKind::NotAllowed => match error.reason() {
+            // Advice to make the caller an administrator would lift all of its limits.
+            Some(ErrorReason::MissingRule { rule, .. }) if rule.split(':').next() == Some("admin") => {
+                "ask an administrator to do this; other principals can grant only the rules that they have".into()
+            }
             Some(ErrorReason::MissingRule { principal, rule }) => advice_to_allow(principal, rule),
             _ => format!("{ALLOW} NAME --allow RULE"),
         },
