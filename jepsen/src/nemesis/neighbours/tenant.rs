@@ -4,6 +4,7 @@ use std::{cell::Cell, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration}
 
 use anyhow::Result;
 use futures::future::try_join_all;
+use kafka_protocol::ResponseError;
 use quorate_client::{
     Client, Consistency,
     topic::{Settings, Topic, TopicError},
@@ -152,7 +153,8 @@ impl Tenant {
         self.site.is_secured().then(|| self.site.own(&format!("{}.token", self.principal)))
     }
 
-    /// Begins a new epoch of a transactional id, for its topic.
+    /// Begins a new epoch of a transactional id, for its topic. With a quota of stored bytes, only the id's coordinator
+    /// accepts a new id, so this can go to another gateway.
     pub(super) async fn start_producer(
         &self,
         gateway: &Gateway,
@@ -160,7 +162,14 @@ impl Tenant {
         transaction_timeout: Duration,
     ) -> Result<TransactionalProducer> {
         let settings = ProducerSettings { id, topic: &self.topic, transaction_timeout };
-        TransactionalProducer::start(gateway.connect().await?, settings).await
+        let mut started = TransactionalProducer::start(gateway.connect().await?, settings).await;
+        for other in self.gateways.iter().filter(|other| other.name != gateway.name) {
+            let refusal = started.as_ref().err().and_then(|error| error.downcast_ref());
+            if refusal == Some(&ResponseError::NotCoordinator) {
+                started = TransactionalProducer::start(other.connect().await?, settings).await;
+            }
+        }
+        started
     }
 
     /// A client of the SDK, with its credentials.

@@ -19,10 +19,10 @@ use crate::{
 
 const QUOTA_BYTES: usize = 4 << 20;
 
-/// The batches with which one transaction at each gateway tries to grow to twice the quota.
+/// The batches with which one transaction for each gateway tries to grow to twice the quota.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// Leaves the transactions of this many producers open at each gateway, and aborts them at the end.
+/// Leaves the transactions of this many producers open for each gateway, and aborts them at the end.
 pub async fn leave_open(strike: &mut Strike<'_>, producers: usize) -> Result<Effect> {
     aim_at_gateways(strike);
     let quota = Some(Quota::StoredBytes(QUOTA_BYTES as u64));
