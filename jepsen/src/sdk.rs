@@ -297,6 +297,8 @@ pub struct Client {
     answers: Lines<BufReader<ChildStdout>>,
     /// See [`Client::giving_up_after`].
     gives_up_after: Option<Duration>,
+    /// The first command includes the start of the process, which takes long for Java on a busy machine.
+    has_answered: bool,
 }
 
 impl Client {
@@ -304,7 +306,7 @@ impl Client {
         let mut process = Command::from(command).kill_on_drop(true).spawn()?;
         let commands = process.stdin.take().expect("it is piped");
         let answers = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        Ok(Self { process, commands, answers, gives_up_after: None })
+        Ok(Self { process, commands, answers, gives_up_after: None, has_answered: false })
     }
 
     /// Makes a command that takes longer an ordinary error, instead of [`Unhealthy`]. The caller must then
@@ -338,9 +340,10 @@ impl Client {
             self.commands.write_all(format!("{command}\n").as_bytes()).await?;
             self.answers.next_line().await
         };
-        let limit = self.gives_up_after.unwrap_or(TIMEOUT);
+        let limit = self.gives_up_after.filter(|_| self.has_answered).unwrap_or(TIMEOUT);
         let wrong = match tokio::time::timeout(limit, answer).await {
             Ok(Ok(Some(line))) => {
+                self.has_answered = true;
                 return serde_json::from_str(&line).with_context(|| format!("the answer {line}"));
             }
             Ok(_) => "has ended; clients.log may say why".to_owned(),
