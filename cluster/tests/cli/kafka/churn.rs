@@ -238,13 +238,13 @@ impl Scene {
 
     /// Lets time pass until only the lasting things are left.
     fn await_the_ends(&self) {
-        let mut member = Member::new(self.gateway.connect(), GROUP);
         let began = Instant::now();
         let mut skips = 0;
         self.cluster.wait("the things to end", |_| {
             // A skip makes the gateway's calls time out, so they get some real time between two.
             if began.elapsed() >= SKIP_EVERY * skips {
-                member.commit(8, &[(0, 0, "")]).unwrap();
+                // It also closes idle connections.
+                Member::new(self.gateway.connect(), GROUP).commit(8, &[(0, 0, "")]).unwrap();
                 self.time.skip(2 * DAY);
                 skips += 1;
             }
