@@ -1,4 +1,4 @@
-//! `jepsen bystander`: how much each neighbour slows the bystander (docs/bystander.md). It only reports.
+//! `jepsen bystander`: how much each neighbour slows the bystander (jepsen/docs/bystander.md). It only reports.
 
 mod figures;
 
