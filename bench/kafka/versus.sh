@@ -31,7 +31,7 @@ Environment:
   KAFKA_HEAP, KAFKA_EXTRA   see bench/kafka/kafka.sh --help
 
 For `typical`:
-  GATEWAYS            the gateways of each build, 1 or 3; with 3, the files' names end in -3-gateways [1]
+  GATEWAYS            the gateways of each build, 1 or 3; "3,1" adds a cluster of this build with one gateway [1]
   ONLY                some of the loads steady, wide, bulk and transactions, separated by commas [the first three]
   PARTITIONS          the partitions of each load [12; wide: 100]
   CODEC               none, gzip, snappy, lz4 or zstd [lz4; bulk: zstd]
@@ -76,11 +76,11 @@ finish() {
   rm -rf -- "$data"
 }
 
-# start_quorate NAME BIN_DIR BASE_PORT COMPARISON: starts one build. NAME is quorate or baseline.
+# start_quorate NAME BIN_DIR BASE_PORT GATEWAYS: starts one cluster. NAME is quorate, single or baseline.
 # Not with start_node: Linux may schedule each session as a group, and the nodes must compete for processors on the same
 # terms as the brokers.
 start_quorate() {
-  local name=$1 BIN_DIR=$2 BASE_PORT=$3 comparison=$4 since=$SECONDS n nodes=() settings=defaults
+  local name=$1 BIN_DIR=$2 BASE_PORT=$3 gateways=$4 since=$SECONDS n nodes=() settings=defaults
   [[ -x $BIN_DIR/quorate && -x $BIN_DIR/quorate-node ]] || die "$BIN_DIR lacks quorate or quorate-node"
   quorate config local --nodes 3 --dir "$data/$name" --base-port "$BASE_PORT" >/dev/null
   for n in 1 2 3; do
@@ -94,17 +94,20 @@ start_quorate() {
     tail "$data/$name"-node*.log >&2
     die "the nodes did not start"
   fi
-  [[ $comparison == run ]] || start_gateways "$name" $((BASE_PORT + 350))
+  ((gateways == 0)) || start_gateways "$name" $((BASE_PORT + 350)) "$gateways"
+  options+=("-$name-endpoints" "$QUORATE_ENDPOINTS" "-$name-pids" "${nodes[*]}")
+  # The report describes each build once.
+  [[ $name != single ]] || return 0
   [[ $name == quorate ]] || settings+=", profile $(built_profile)"
-  options+=("-$name-endpoints" "$QUORATE_ENDPOINTS" "-$name-pids" "${nodes[*]}" "-$name-start" $((SECONDS - since))
+  options+=("-$name-start" $((SECONDS - since))
     "-$name-version" "$("$BIN_DIR/quorate-node" --version | awk 'NR == 1 { print $2 }')" "-$name-settings" "$settings")
 }
 
-# start_gateways NAME FIRST_PORT
+# start_gateways NAME FIRST_PORT COUNT
 start_gateways() {
   local features=() addresses='' pids=() n address log
   [[ ${ONLY:-} != *transactions* ]] || features=(--kafka-transactions)
-  for n in $(seq "${GATEWAYS:-1}"); do
+  for n in $(seq "$3"); do
     address=127.0.0.1:$(($2 + n - 1)) log=$data/$1-gateway$n.log
     "$BIN_DIR/quorate" gateway --kafka "$address" "${features[@]}" >"$log" 2>&1 &
     started+=($!) pids+=($!) addresses+=,$address
@@ -149,23 +152,24 @@ check_settings() {
     [[ -z ${!name:-} || " $accepted " == *" $name "* ]] || die "\`$1\` does not take $name" "unset $name"
   done
   [[ $1 != builds || -n ${BASELINE:-} ]] || die "\`builds\` needs BASELINE" "bench/kafka/versus.sh --help"
-  [[ ${GATEWAYS:-1} == [13] ]] || die "GATEWAYS must be 1 or 3, not $GATEWAYS"
+  [[ ${GATEWAYS:-1} =~ ^(1|3|3,1)$ ]] || die "GATEWAYS must be \"1\", \"3\" or \"3,1\", not \"$GATEWAYS\""
 }
 
 # measure COMPARISON DIR REPORT COMMAND: REPORT is the name of the files, and COMMAND repeats the run.
 measure() {
-  local comparison=$1 out=$2 report=$3 command=$4 limit=${LIMIT:-1000} reserve=25
+  local comparison=$1 out=$2 report=$3 command=$4 limit=${LIMIT:-1000} reserve=25 gateways=${GATEWAYS:-1}
   check_settings "$comparison"
   [[ $comparison != service ]] || limit=${LIMIT:-3600}
-  [[ ${GATEWAYS:-1} == 1 ]] || report+=-$GATEWAYS-gateways
+  [[ $comparison != run ]] || gateways=0
   [[ -x $LOAD ]] || die "the load generator is missing" "bench/kafka/versus.sh prepare"
   mkdir -p "$out" "$RUN_DIR"
   data=$(mktemp -d "$RUN_DIR/kafka.XXXXXX")
   trap finish EXIT
   trap 'exit 130' INT TERM
   SECONDS=0
-  start_quorate quorate "$BIN_DIR" "$BASE_PORT" "$comparison"
-  [[ -z ${BASELINE:-} ]] || start_quorate baseline "$BASELINE" $((BASE_PORT + 20)) "$comparison"
+  start_quorate quorate "$BIN_DIR" "$BASE_PORT" "${gateways%,1}"
+  [[ $gateways != *,1 ]] || start_quorate single "$BIN_DIR" $((BASE_PORT + 10)) 1
+  [[ -z ${BASELINE:-} ]] || start_quorate baseline "$BASELINE" $((BASE_PORT + 20)) "${gateways%,1}"
   [[ -z ${IN_MEMORY:-} ]] || start_memory_broker $((BASE_PORT + 390))
   [[ $comparison == builds || -n ${NO_KAFKA:-} ]] || start_kafka "$comparison"
   [[ -z ${WARM_UP:-} ]] || options+=(-warm-up "$WARM_UP")

@@ -23,6 +23,8 @@ type build struct {
 var (
 	current  = buildFromFlags(report.Quorate, "quorate")
 	baseline = buildFromFlags(report.Baseline, "baseline")
+	// A second cluster of the current build.
+	oneGateway = buildFromFlags(report.OneGateway, "single")
 )
 
 func buildFromFlags(name, prefix string) *build {
@@ -47,13 +49,9 @@ func (b *build) client() *quorate.Client {
 
 // The builds of this run. They take turns at going first.
 func buildsInTurn(round int) []*build {
-	switch {
-	case baseline.endpoints == "":
-		return []*build{current}
-	case round%2 == 0:
-		return []*build{baseline, current}
-	}
-	return []*build{current, baseline}
+	builds := slices.DeleteFunc([]*build{current, oneGateway, baseline}, func(b *build) bool { return b.endpoints == "" })
+	first := (round - 1) % len(builds)
+	return slices.Concat(builds[first:], builds[:first])
 }
 
 // Runs the loads with one log on two builds, through the SDK and through the gateway.

@@ -26,9 +26,7 @@ func render(dir string) error {
 		"kafka.json":       report.Render,
 		report.GatewayFile: report.RenderGateway,
 	}
-	for _, page := range []report.Page{
-		report.Builds, report.Typical, report.Typical.WithGateways(3), report.Service, report.Service.WithGateways(3),
-	} {
+	for _, page := range []report.Page{report.Builds, report.Typical, report.Service} {
 		renderers[page.File()] = page.Render
 	}
 	for name, render := range renderers {

@@ -18,7 +18,7 @@ func TestTheServicePageComparesTheReplayWithTheBaselineAndKafka(t *testing.T) {
 	if err := Service.Save(dir, r); err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile(filepath.Join(dir, "kafka-service-3-gateways.md"))
+	page, err := os.ReadFile(filepath.Join(dir, "kafka-service.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

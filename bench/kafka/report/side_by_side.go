@@ -12,6 +12,9 @@ import (
 // Baseline is a second build of Quorate in the same run.
 const Baseline = "Quorate, baseline"
 
+// OneGateway is a second cluster of Quorate with a single gateway, in a run whose other clusters have several.
+const OneGateway = "Quorate, one gateway"
+
 // InMemory is one broker without replicas or a disk, which shows the limits of the client.
 const InMemory = "in memory"
 
@@ -40,6 +43,9 @@ var Typical = Page{"kafka-typical", "Typical Kafka loads", `
 const inMemoryMethod = `- "In memory" is a single process, franz-go's kfake, which keeps one copy and has no disk. It shows the limits of the client.
 `
 
+const oneGatewayMethod = `- "Quorate, one gateway" is a second cluster of the same build, which has a single gateway.
+`
+
 // Builds is the page of the loads with one log on two builds of Quorate.
 var Builds = Page{"builds", "Two builds of Quorate", `
 - The loads are those of the comparisons with Kafka that use one log. The same Go client drives both builds.
@@ -57,19 +63,8 @@ var sideBySideRows = []column{
 // File is the name of the page's results.
 func (p Page) File() string { return p.name + ".json" }
 
-// WithGateways is the page of a run with this many gateways. Each number has its own files, so that one directory can
-// hold the results of several.
-func (p Page) WithGateways(n int) Page {
-	if n > 1 {
-		p.name += fmt.Sprintf("-%d-gateways", n)
-		p.title += fmt.Sprintf(" with %d gateways", n)
-	}
-	return p
-}
-
 // Save writes the results and their page into a directory.
 func (p Page) Save(dir string, r *SideBySide) error {
-	p = p.WithGateways(r.Gateways)
 	if err := save(filepath.Join(dir, p.File()), r); err != nil {
 		return err
 	}
@@ -92,6 +87,9 @@ func (p Page) Render(dir string) error {
 	method := p.method
 	if slices.Contains(r.systems(), InMemory) {
 		method += inMemoryMethod
+	}
+	if slices.Contains(r.systems(), OneGateway) {
+		method += oneGatewayMethod
 	}
 	gateways := "a gateway"
 	if r.Gateways > 1 {

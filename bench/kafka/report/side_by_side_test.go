@@ -55,19 +55,14 @@ func TestARunWithoutKafkaReportsNothingOfKafka(t *testing.T) {
 	}
 }
 
-func TestARunWithThreeGatewaysHasItsOwnFiles(t *testing.T) {
-	dir := t.TempDir()
-	for _, gateways := range []int{1, 3} {
-		r := sideBySide(Quorate)
-		r.Gateways = gateways
-		if err := Typical.Save(dir, r); err != nil {
-			t.Fatal(err)
-		}
+func TestThePageStatesTheGatewaysOfEachCluster(t *testing.T) {
+	if page := typicalPage(t, sideBySide(Quorate)); !strings.Contains(page, "a gateway for each") || strings.Contains(page, OneGateway) {
+		t.Errorf("the page is not about one gateway:\n%s", page)
 	}
-	for name, want := range map[string]string{"kafka-typical.md": "a gateway for each", "kafka-typical-3-gateways.md": "3 gateways for each"} {
-		if page, err := os.ReadFile(filepath.Join(dir, name)); err != nil || !strings.Contains(string(page), want) {
-			t.Errorf("%s lacks %q: %v", name, want, err)
-		}
+	r := sideBySide(Quorate, OneGateway)
+	r.Gateways = 3
+	if page := typicalPage(t, r); !strings.Contains(page, "3 gateways for each") || !strings.Contains(page, oneGatewayMethod) {
+		t.Errorf("the page doesn't tell the two clusters apart:\n%s", page)
 	}
 }
 
