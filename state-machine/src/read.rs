@@ -13,6 +13,7 @@ mod lag;
 mod links;
 mod lost;
 mod old_rows;
+mod quota;
 mod record_times;
 mod rescue;
 mod row_check;

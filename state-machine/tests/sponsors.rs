@@ -224,3 +224,30 @@ fn a_sponsor_removes_a_dependant_unless_that_frees_its_logs() {
     group.set_as("team", "writer", may(&[Action::Append], "*", RATE)).unwrap();
     group.set_as("team", "writer", None).unwrap();
 }
+
+#[test]
+fn a_view_predicts_the_refusals_for_a_quota_and_no_other_outcome() {
+    let mut group = family(STORAGE);
+    group.set_as("root", "stranger", may(ALL, "other", NONE)).unwrap();
+    group.ok(by("app", CreateLog { name: log("app"), ..create_log() }));
+    let numbered = |sequence, bytes| {
+        let Command::Append(mut parts) = append("app", bytes) else { panic!("it is an append") };
+        parts[0].producer = Some((ProducerId([1; 16]), Sequence(sequence)));
+        parts
+    };
+    group.ok(by("app", Command::Append(numbered(0, 56))));
+
+    let reader = group.state.reader().unwrap();
+    let predicted = |sender, parts: Vec<AppendPart>| {
+        let outcome = reader.refusal_for_quota(&who(sender), &parts).unwrap()?;
+        assert_eq!((Some(outcome.at), outcome.next_offset), (reader.applied(), Offset(1)));
+        outcome.result.err()
+    };
+    let full = Refused::NoRoom { owner: "app".to_owned(), stored_bytes: 60, limit: 100 };
+    assert_eq!(predicted("app", numbered(1, 37)), Some(full.clone()));
+    assert_eq!(predicted("app", numbered(5, 37)), Some(full.clone()), "after batches in flight");
+    assert_eq!(predicted("app", numbered(1, 36)), None, "it fits");
+    assert_eq!(predicted("app", numbered(0, 56)), None, "a repetition");
+    assert_eq!(predicted("stranger", numbered(1, 37)), None, "it must not learn of the quota");
+    assert_eq!(group.run(by("app", Command::Append(numbered(1, 37)))), Err(full));
+}

@@ -32,7 +32,8 @@ use super::{
     receipts::Receipts,
     relay::Relay,
     rosters::Rosters,
-    submitted::Submitted,
+    storage_quota,
+    submitted::{Submitted, decided},
 };
 use crate::{
     clock::AgreedClock,
@@ -353,6 +354,9 @@ impl Context {
             self.access.charge(self, payer, &command)?;
         }
         disk_space::check(&self.disk, replica.group(), &command)?;
+        if let Some(outcome) = storage_quota::refusal(replica.group(), &command)? {
+            return Ok(Submitted { group, receiver: decided(outcome), answer, line });
+        }
         let tenant = payer.map_or_else(Arc::default, |payer| self.access.tenant(self, &payer));
         let admitted = self.admission.admit_for(tenant, command.plain_len());
         let permit = admitted.inspect_err(|_| self.metrics.admission_refused())?;

@@ -14,7 +14,7 @@
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `assignments`: which worker should claim a partition; `rosters`: the workers that have asked.
 //! - `split_guard`: which logs a split must not separate.
-//! - `salvage`: what a salvaged node refuses; `disk_space`: what a full disk does.
+//! - `salvage`: what a salvaged node refuses; `disk_space` and `storage_quota`: what a full disk and a full quota do.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
 //!
 //! Never here: any decision about a log's content (state-machine) or about leadership (raft).
@@ -69,6 +69,7 @@ mod small_calls;
 mod split_guard;
 mod splits;
 mod status;
+mod storage_quota;
 pub mod submitted;
 mod tables;
 mod topic_shares;

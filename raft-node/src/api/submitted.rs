@@ -68,6 +68,13 @@ impl<A> Submitted<A> {
     }
 }
 
+/// The receiver of an outcome that is known without proposing its command.
+pub(super) fn decided(outcome: Outcome) -> oneshot::Receiver<Answer> {
+    let (sender, receiver) = oneshot::channel();
+    assert!(sender.send(Ok(outcome)).is_ok(), "the receiver is still here");
+    receiver
+}
+
 /// Not generic, so that it is compiled once for all commands.
 async fn wait(
     context: &Context,

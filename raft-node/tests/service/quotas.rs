@@ -1,11 +1,14 @@
 //! What a principal may append in a second, and what the logs that it created may store.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_local::until;
 use quorate_proto::{
     admin::v1::Principal,
-    v1::{Acknowledgement, AppendMultiRequest, AppendRequest, CreateLogRequest, Effect, ErrorKind},
+    v1::{
+        Acknowledgement, AppendConditions, AppendMultiRequest, AppendRequest, CreateLogRequest,
+        Effect, ErrorKind, Producer,
+    },
 };
 
 use super::{
@@ -72,4 +75,40 @@ async fn an_append_with_acknowledgements_counts_like_any_other() {
         kinds.push(detail(&refused).kind());
     }
     assert_eq!(kinds, [ErrorKind::CursorNotFound, ErrorKind::ResourceExhausted]);
+}
+
+#[tokio::test]
+async fn large_appends_beyond_a_storage_quota_are_not_replicated() {
+    let (cluster, leader) = closed("").await;
+    let mut logs = cluster.logs(leader);
+    let with = |bytes| {
+        let maker = principal("maker", &[("create,append", "made/*")]);
+        vec![Principal { stored_bytes: Some(bytes), ..maker }]
+    };
+    limit(&cluster, leader, with(100_000)).await;
+    let create = CreateLogRequest { name: "made/a".to_owned(), ..Default::default() };
+    logs.create_log(by("maker", create)).await.expect("it may");
+    let value = "v".repeat(60_000);
+    let append = |sequence| {
+        let producer = Some(Producer { id: vec![1; 16].into(), sequence, counts_records: None });
+        let conditions = AppendConditions { producer, ..Default::default() };
+        let part = Some(part("made/a", &[&value], conditions));
+        by("maker", AppendRequest { part, ..Default::default() })
+    };
+    logs.append(append(0)).await.expect("it fits");
+
+    // Each entry would have its own index. The leader's chores may add a few.
+    let mut indexes = BTreeSet::new();
+    for sequence in 1..=40 {
+        let refused = detail(&logs.append(append(sequence)).await.expect_err("it doesn't fit"));
+        assert_eq!((refused.kind(), refused.effect()), (ErrorKind::QuotaExceeded, Effect::None));
+        assert_eq!(refused.next_offset, Some(1));
+        indexes.insert(refused.stamp.expect("a stamp").log_index);
+    }
+    assert!(indexes.len() < 20, "{indexes:?}");
+
+    let repeated = logs.append(append(0)).await.expect("a repetition").into_inner();
+    assert!(repeated.part.expect("a part").deduplicated);
+    change(&cluster, leader, "root", with(200_000), &[]).await.expect("a higher limit");
+    logs.append(append(1)).await.expect("it fits at once");
 }
