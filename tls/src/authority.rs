@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
-    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
-    string::Ia5String,
+    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    PKCS_ECDSA_P256_SHA256, SanType, string::Ia5String,
 };
 use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, UnixTime, pem::PemObject};
 use time::{Duration, OffsetDateTime};
@@ -75,7 +75,7 @@ impl Authority {
         let mut params = named(&format!("Quorate authority of cluster {cluster}"), days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         Ok(Issued { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 
@@ -101,7 +101,7 @@ impl Authority {
     /// # Errors
     /// The requested contents are invalid.
     pub fn issue(&self, wanted: &Wanted) -> Result<Issued, AuthorityError> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = params(wanted)?.signed_by(&key, &self.issuer)?;
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })
     }
@@ -147,9 +147,14 @@ pub fn issuer_of(text: &str, authorities: &str) -> Option<String> {
 /// # Errors
 /// A cryptographic operation failed.
 pub fn request() -> Result<Issued, AuthorityError> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = CertificateParams::default().serialize_request(&key)?.pem()?;
     Ok(Issued { certificate, key: key.serialize_pem() })
+}
+
+/// The library's default is P-384, with which a handshake takes several times the processor time.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn named(name: &str, days: u32) -> Result<CertificateParams, AuthorityError> {
