@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -46,7 +46,7 @@ pub(super) enum Credentials {
     Certified(Certified),
 }
 
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 enum Key {
     Own,
     Token([u8; 32]),
@@ -97,6 +97,8 @@ pub(crate) fn is_refusal(error: &Error) -> bool {
 pub(crate) struct Callers {
     global: Global,
     known: Mutex<HashMap<Key, Arc<Login>>>,
+    /// The clients of credentials whose first check is in progress.
+    unchecked: Mutex<HashMap<Key, Weak<Client>>>,
     tenants: Tenants,
     next_id: AtomicU64,
 }
@@ -106,6 +108,7 @@ impl Callers {
         Self {
             global: global.clone(),
             known: Mutex::default(),
+            unchecked: Mutex::default(),
             tenants: Tenants::default(),
             next_id: AtomicU64::new(0),
         }
@@ -129,6 +132,19 @@ impl Callers {
         }
     }
 
+    /// An application opens many connections at once. They share a client, and so its handshakes with the nodes.
+    fn unchecked_client(&self, key: &Key, credentials: &Credentials) -> Result<Arc<Client>, Error> {
+        let mut unchecked = self.unchecked.lock();
+        if let Some(client) = unchecked.get(key).and_then(Weak::upgrade) {
+            return Ok(client);
+        }
+        // A connection's answers keep their order, so a request that waits delays all partitions.
+        let client = Arc::new(self.client(credentials)?.with_circuit_breaker(true));
+        unchecked.retain(|_, other| other.strong_count() > 0);
+        unchecked.insert(key.clone(), Arc::downgrade(&client));
+        Ok(client)
+    }
+
     /// Asks the cluster whether the credentials are valid.
     pub(super) async fn log_in(&self, credentials: &Credentials) -> Result<Arc<Login>, Error> {
         let key = match credentials {
@@ -139,9 +155,8 @@ impl Callers {
         let is_valid = |login: &&Arc<Login>| login.checked.lock().1.is_none();
         let known = self.known.lock().get(&key).filter(is_valid).cloned();
         let client = match &known {
-            Some(login) => login.caller.client.clone(),
-            // A connection's answers keep their order, so a request that waits delays all partitions.
-            None => self.client(credentials)?.with_circuit_breaker(true),
+            Some(login) => Arc::new(login.caller.client.clone()),
+            None => self.unchecked_client(&key, credentials)?,
         };
         let who = match (client.who_am_i().await, known) {
             (Ok(who), _) => who,
@@ -168,7 +183,7 @@ impl Callers {
         rights.update(who.rules);
         let caller = Caller {
             id,
-            client,
+            client: Arc::unwrap_or_clone(client),
             principal: who.name,
             administrator: who.administrator,
             rights,
@@ -184,5 +199,35 @@ impl Callers {
     pub async fn close(&self) {
         let known = std::mem::take(&mut *self.known.lock());
         futures::future::join_all(known.values().map(|login| login.caller.client.close())).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Typed {
+        #[command(flatten)]
+        global: Global,
+    }
+
+    #[tokio::test]
+    async fn only_logins_with_the_same_credentials_share_a_client_before_the_check() {
+        let callers = Callers::new(&Typed::parse_from(["gateway"]).global);
+        let client = |token: &AccessToken| {
+            let credentials = Credentials::Token(token.clone());
+            callers.unchecked_client(&Key::Token(token.sha256()), &credentials).unwrap()
+        };
+        let token = AccessToken::generate();
+        let first = client(&token);
+        assert!(Arc::ptr_eq(&first, &client(&token)));
+        assert!(!Arc::ptr_eq(&first, &client(&AccessToken::generate())));
+
+        drop(first);
+        let _kept = client(&AccessToken::generate());
+        assert_eq!(callers.unchecked.lock().len(), 1, "finished checks leave nothing behind");
     }
 }
