@@ -1,6 +1,10 @@
 //! A tenant's quotas slow and refuse only that tenant, and cover what the gateway stores for it.
 
-use std::{collections::HashMap, thread};
+use std::{
+    collections::HashMap,
+    thread,
+    time::{Duration, Instant},
+};
 
 use kafka_protocol::{ResponseError::*, messages::ProduceRequest};
 use quorate_local::{noise, usage::peak_resident_bytes};
@@ -83,6 +87,21 @@ fn a_backlog_at_a_rate_quota_is_throttled_and_takes_no_memory_from_others() {
         sockets.iter().for_each(|socket| socket.shutdown(std::net::Shutdown::Both).unwrap());
         assert!(grown < 24 << 20, "160 MB of backlog took {grown} bytes");
     });
+}
+
+#[test]
+fn a_producer_that_repeats_batches_beyond_its_storage_quota_is_slowed_down() {
+    let tenants = Tenants::start("7d2c5e90-3a41-4b6f-8e17-c94b0a6d2f58");
+    let token = tenants.add("small", &["--stored-bytes", "100KiB"]);
+    let mut producer = tenants.connect("small", &token);
+    producer.create_topic("small.events", 1, &[]);
+    let value = noise(1, 900_000);
+    let began = Instant::now();
+    for _ in 0..5 {
+        assert_eq!(producer.append("small.events", NO_ID, &[&value]), Err(PolicyViolation));
+    }
+    assert!(began.elapsed() > Duration::from_secs(1), "4.5 MB took {:?}", began.elapsed());
+    assert_eq!(producer.append("small.events", NO_ID, &[b"it fits"]), Ok(0));
 }
 
 /// The formula is in docs/reference/disk-and-memory.md.

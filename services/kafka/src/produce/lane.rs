@@ -11,6 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicI32, Ordering},
     },
+    time::Duration,
 };
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -29,6 +30,10 @@ const MAX_FAILED: usize = 4096;
 
 /// Clients send nothing for as long as an answer tells them to, and give up on a request after 30 s.
 const MAX_THROTTLE_MS: i32 = 10_000;
+
+/// Clients repeat a batch that exceeds a storage quota at once, and for minutes. Its refusal is delayed, so that a
+/// producer costs the gateway at most this much for each partition.
+const REFUSED_BYTES_PER_S: f64 = (4 << 20) as f64;
 
 /// A connection without batches keeps the capacity for this many lanes.
 const SPARE_LANES: usize = 64;
@@ -102,13 +107,19 @@ impl Lanes {
     }
 }
 
+/// A batch on its way to a node.
+struct Attempt {
+    answer: AppendAttempt,
+    bytes: usize,
+}
+
 /// One producer's batches for one partition.
 struct Lane {
     window: Window,
     /// The log of the latest attempt, and the pipe to it. A transactional producer's staging log can change.
     pipe: Option<(Arc<str>, AppendPipe)>,
     /// The unanswered attempts after the one that is awaited, oldest first.
-    attempts: VecDeque<AppendAttempt>,
+    attempts: VecDeque<Attempt>,
     awaited: Awaited,
 }
 
@@ -211,7 +222,8 @@ impl Driver {
             pipe.take_if(|(earlier, _)| earlier != log);
             let open = || (log.clone(), pipe_to(&self.gateway, &self.caller, log));
             let (_, pipe) = pipe.get_or_insert_with(open);
-            attempts.push_back(pipe.send(batch, options));
+            let bytes = batch.bytes().len();
+            attempts.push_back(Attempt { answer: pipe.send(batch, options), bytes });
         });
         if *awaited == Awaited::Answer {
             assert!(matches!(step, Step::Wait), "a window waits for all its attempts");
@@ -261,10 +273,15 @@ fn pipe_to(gateway: &Gateway, caller: &Caller, log: &str) -> AppendPipe {
     }
 }
 
-async fn answer(gateway: Arc<Gateway>, attempt: AppendAttempt) -> Event {
-    match attempt.await {
+async fn answer(gateway: Arc<Gateway>, attempt: Attempt) -> Event {
+    match attempt.answer.await {
         Ok(appended) => Event::Appended(appended),
         Err(error) => {
+            if error.kind() == ErrorKind::QuotaExceeded {
+                let pause = Duration::from_secs_f64(attempt.bytes as f64 / REFUSED_BYTES_PER_S);
+                // Boxed, or the future of each attempt would be larger.
+                Box::pin(tokio::time::sleep(pause)).await;
+            }
             let has_switched = has_switched(&gateway, &error).await;
             Event::Failed { error, has_switched }
         }
