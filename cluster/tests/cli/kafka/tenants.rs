@@ -101,7 +101,7 @@ fn a_producer_that_repeats_batches_beyond_its_storage_quota_is_slowed_down() {
         assert_eq!(producer.append("small.events", NO_ID, &[&value]), Err(PolicyViolation));
     }
     assert!(began.elapsed() > Duration::from_secs(1), "4.5 MB took {:?}", began.elapsed());
-    assert_eq!(producer.append("small.events", NO_ID, &[b"it fits"]), Ok(0));
+    assert_eq!(producer.append("small.events", NO_ID, &["it fits"]), Ok(0));
 }
 
 /// The formula is in docs/reference/disk-and-memory.md.
