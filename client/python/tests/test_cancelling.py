@@ -19,7 +19,9 @@ def test_a_cancelled_append_is_appended(cluster: Cluster, log: str) -> None:
             for task in tasks:
                 task.cancel()
             results = await asyncio.gather(*tasks, return_exceptions=True)
-            assert all(isinstance(result, asyncio.CancelledError) for result in results)
+            # On a busy machine, an append can finish before its task begins to wait.
+            unfinished = {type(result) for result in results} - {quorate.Appended}
+            assert unfinished == {asyncio.CancelledError}, results
         async with quorate.connect(*cluster.endpoints) as client:
             return [record.value async for record in client.read(log)]
 
