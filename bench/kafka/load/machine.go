@@ -102,15 +102,16 @@ func flushed(dir string) float64 {
 }
 
 // Waits up to two seconds for the servers to finish their background work.
-func settle(pids []string) { settleWithin(pids, 2*time.Second) }
+func settle(pids []string) { settleWithin(pids, 200*time.Millisecond, 2*time.Second) }
 
-func settleWithin(pids []string, timeout time.Duration) {
-	const interval = 200 * time.Millisecond
+// Waits until the servers have used at most a fifth of a core for an interval, and reports whether they have.
+func settleWithin(pids []string, interval, timeout time.Duration) bool {
 	for range timeout / interval {
 		before := cpu(pids...)
 		time.Sleep(interval)
-		if cpu(pids...)-before <= 0.04 {
-			return
+		if cpu(pids...)-before <= interval.Seconds()/5 {
+			return true
 		}
 	}
+	return false
 }

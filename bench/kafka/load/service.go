@@ -14,7 +14,9 @@ const (
 	// Keeps the connections' setup, and the first writes after an eviction, out of a paced measurement.
 	serviceLeadIn = 2 * time.Second
 	// How long a system may take to finish its background work before the next one has its turn.
-	backgroundTimeout = time.Minute
+	backgroundTimeout = 3 * time.Minute
+	// A node frees most space only after it has seen its group idle, which can take two flushes of its state.
+	quietInterval = 2 * stateFlush
 )
 
 // A system with the topics of the load "in service". They last for the whole run.
@@ -62,7 +64,9 @@ func runService(results *report.SideBySide, plan servicePlan) {
 			order = append(order, kafka)
 		}
 		for _, d := range order {
-			settleWithin(servers, backgroundTimeout)
+			if !settleWithin(servers, quietInterval, backgroundTimeout) {
+				fmt.Fprintf(os.Stderr, "  the servers are still busy after %v\n", backgroundTimeout)
+			}
 			fmt.Fprintf(os.Stderr, "  %.0f s: %s, round %d\n", time.Since(began).Seconds(), d.name, round)
 			results.Measurements = append(results.Measurements, d.turn(round)...)
 		}
