@@ -102,14 +102,22 @@ func flushed(dir string) float64 {
 }
 
 // Waits up to two seconds for the servers to finish their background work.
-func settle(pids []string) { settleWithin(pids, 200*time.Millisecond, 2*time.Second) }
+func settle(pids []string) { settleWithin([][]string{pids}, 200*time.Millisecond, 2*time.Second) }
 
-// Waits until the servers have used at most a fifth of a core for an interval, and reports whether they have.
-func settleWithin(pids []string, interval, timeout time.Duration) bool {
+// Waits until the servers of each system have used at most a fifth of a core for an interval, and reports whether they
+// have. The limit applies to each system, because an idle one still scrubs its data and sends heartbeats.
+func settleWithin(systems [][]string, interval, timeout time.Duration) bool {
 	for range timeout / interval {
-		before := cpu(pids...)
+		before := make([]float64, len(systems))
+		for n, pids := range systems {
+			before[n] = cpu(pids...)
+		}
 		time.Sleep(interval)
-		if cpu(pids...)-before <= interval.Seconds()/5 {
+		busiest := 0.0
+		for n, pids := range systems {
+			busiest = max(busiest, cpu(pids...)-before[n])
+		}
+		if busiest <= interval.Seconds()/5 {
 			return true
 		}
 	}

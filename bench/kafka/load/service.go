@@ -34,14 +34,14 @@ func runService(results *report.SideBySide, plan servicePlan) {
 	_, javas := begin(&results.Results)
 	results.Gateways = awaitGateways()
 	deployments := map[string]*deployment{}
-	var servers []string
+	var servers [][]string
 	deploy := func(s service, subdirectory string) {
 		d := &deployment{service: s, plan: plan, dir: filepath.Join(*dir, subdirectory)}
 		d.fill()
 		d.requireAtLimit()
 		d.requireCompacted()
 		deployments[s.name] = d
-		servers = append(servers, s.pids...)
+		servers = append(servers, s.pids)
 	}
 	for _, b := range buildsInTurn(1) {
 		deploy(service{b.name, b.gateways, b.servers(), 3}, b.subdirectory)
