@@ -13,10 +13,7 @@ use super::{
     garbage::LITTLE,
     options::{self, Settings},
 };
-use crate::{
-    keys::{BATCH, DELETION, Key, ROW},
-    store::Load,
-};
+use crate::{keys::Key, store::Load};
 
 /// Live batches are copied if that frees at least this part of the files: a sixteenth.
 const WORTH_COPYING: u64 = 16;
@@ -111,10 +108,9 @@ impl Store {
         let share = self.oldest_blob_files((free_bytes / 4).min(STEP_BYTES))?;
         *collecting = Collecting::InSteps;
         let copy = |on| options::copy_blobs(Some(share).filter(|_| on));
-        self.with_options(copy, || {
-            self.compact_to_bottom(&[BATCH], &[BATCH + 1])?;
-            self.compact_to_bottom(&[ROW], &[DELETION + 1])
-        })?;
+        // One compaction of all keys, or the steps might never end: any row can keep a blob file, and a second
+        // compaction would copy the blobs of a table at its border again, which leaves new garbage.
+        self.with_options(copy, || self.compact_to_bottom(&[0], &[u8::MAX]))?;
         Ok(true)
     }
 
@@ -209,4 +205,38 @@ fn manual() -> CompactOptions {
     // RocksDB's own compactions must go on at the same time, or apply would stall.
     options.set_exclusive_manual_compaction(false);
     options
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        keys::{self, BATCH, CURSOR},
+        rocks::StoreOptions,
+        types::{Incarnation, Offset},
+        view::{Write, Writes},
+    };
+
+    #[test]
+    fn copying_ends_whatever_else_is_in_the_files() {
+        let (gone, kept) = (Incarnation(1), Incarnation(2));
+        for other in [keys::cursor(CURSOR, kept, "large"), keys::row(kept, b"large")] {
+            let dir = tempfile::tempdir().unwrap();
+            let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
+            let write = |writes: Vec<Write>| {
+                let writes = Writes(writes);
+                store.write(&writes, &[], &mut Default::default()).unwrap();
+                store.note_garbage(&writes);
+                store.flush().unwrap();
+            };
+            let blob = |key| Write::Put(key, vec![7; 64 << 10].into());
+            let batches = |log| (0..40).map(move |at| blob(keys::batches_from(log, Offset(at))));
+            write(batches(gone).chain(batches(kept)).chain([blob(other)]).collect());
+            let from = keys::of_incarnation(BATCH, gone);
+            write(vec![Write::DeleteRange(from, keys::after_incarnation(BATCH, gone))]);
+
+            let steps = (0..5).take_while(|_| store.reclaim_all(u64::MAX, false).unwrap()).count();
+            assert_eq!((steps, store.blob_bytes().unwrap().0), (1, 0));
+        }
+    }
 }
