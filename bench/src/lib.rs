@@ -71,13 +71,15 @@ pub fn run<'a>(
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
         let plan = |load| Plan::new(load, global);
-        let endpoint = |node: &str| sdk::endpoint(&sdk::client(global)?, node);
         match &args.command {
             BenchCommand::Append { load, shape } => {
                 append::run(&plan(load)?, load, shape, output).await
             }
             BenchCommand::Read { load, shape } => {
-                let node = shape.node.as_deref().map(endpoint).transpose()?;
+                let node = match &shape.node {
+                    Some(node) => Some(sdk::endpoint(&sdk::client(global)?, node).await?),
+                    None => None,
+                };
                 read::run(&plan(load)?, load, shape, node.as_ref(), output).await
             }
             BenchCommand::EtcdPut { load, keys } => {

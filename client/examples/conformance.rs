@@ -14,8 +14,8 @@ use std::{collections::BTreeMap, error::Error as StdError, io, sync::mpsc, time:
 
 use futures::future::join_all;
 use quorate_client::{
-    AppendOptions, AppendPart, Appended, Batch, Client, Effect, Error, OnTrimmed, ProducerId,
-    Result, TailEvent,
+    AppendOptions, AppendPart, Appended, Batch, Client, Effect, Error, ErrorKind, OnTrimmed,
+    ProducerId, Result, RetryDelay, TailEvent,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -102,6 +102,14 @@ struct Work {
     #[serde(default)]
     topic: bool,
     fail: Vec<String>,
+    #[serde(default)]
+    reject: Vec<String>,
+    #[serde(default)]
+    postpone: Vec<String>,
+    #[serde(default)]
+    hang: Vec<String>,
+    job_timeout_ms: Option<u64>,
+    retry_ms: Option<[u64; 2]>,
     count: usize,
 }
 
@@ -306,19 +314,34 @@ async fn work(client: &Client, work: Work) -> Result<Value> {
     if work.shared {
         settings = settings.shared();
     }
-    let mut consumer = settings.open().await?;
+    if let Some(ms) = work.job_timeout_ms {
+        settings = settings.job_timeout(Duration::from_millis(ms));
+    }
+    let [first, longest] = work.retry_ms.unwrap_or_default().map(Duration::from_millis);
+    let mut consumer = settings.retry_delay(RetryDelay::new(first, longest)?).open().await?;
     let (mut done, mut dead) = (Vec::new(), Vec::new());
+    let mut seen: BTreeMap<u64, u32> = BTreeMap::new();
     while done.len() + dead.len() < work.count {
-        let delivery = consumer.next().await?;
+        let delivery = match consumer.next().await {
+            Err(error) if error.kind() == ErrorKind::ClaimLost && !work.hang.is_empty() => continue,
+            delivery => delivery?,
+        };
         for record in delivery.records() {
             let record = record?;
             let (offset, value) = (record.offset, text(&record.record.value));
+            let times = *seen.entry(offset).and_modify(|times| *times += 1).or_insert(1);
+            let error = format!("cannot process {value}");
             if work.fail.contains(&value) {
-                let error = format!("cannot process {value}");
-                consumer.fail(&delivery, offset, &error, Duration::ZERO).await?;
-            } else {
+                consumer.retry(&delivery, offset, &error).await?;
+            } else if work.reject.contains(&value) {
+                consumer.reject(&delivery, offset, &error).await?;
+            } else if work.postpone.contains(&value) && times <= 4 {
+                consumer.postpone(&delivery, offset..offset + 1, Duration::from_millis(10))?;
+            } else if !work.hang.contains(&value) || times > 1 {
                 consumer.done_with(&delivery, offset..offset + 1);
                 done.push(value);
+            } else if !work.shared {
+                break;
             }
         }
         dead.extend(reported.try_iter());

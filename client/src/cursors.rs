@@ -6,7 +6,7 @@ use std::{ops::Range, time::Duration};
 use bytes::Bytes;
 use quorate_proto::v1 as wire;
 
-pub use quorate_proto::v1::{CursorClaim, CursorInfo};
+pub use quorate_proto::v1::{CursorClaim, CursorInfo, CursorJobs};
 
 use crate::{
     append::{AppendPart, Appended, Receipt},
@@ -160,6 +160,16 @@ pub struct Claimed {
     pub position: Position,
 }
 
+/// What the cluster says next to a [`Claimed`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClaimNotes {
+    /// The worker gets nothing although there are new records, because the shared cursor is at one of its limits.
+    pub is_full: bool,
+    /// The cluster accepts [`Client::acknowledge_postponed`].
+    pub takes_untried: bool,
+}
+
 /// What a worker has done with its records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acknowledgement {
@@ -211,6 +221,7 @@ impl Acknowledgement {
             lease_ms: self.lease.map(ms),
             state: self.state.clone(),
             untried_from: None,
+            untried: false,
             dead_letter_log: String::new(),
         }
     }
@@ -239,6 +250,20 @@ impl Client {
         options: &ClaimOptions,
         max_deliveries: u32,
     ) -> Result<Claimed> {
+        Ok(self.claim_with_notes(log, cursor, options, max_deliveries).await?.0)
+    }
+
+    /// Like [`Self::claim_limited`], and also returns the cluster's notes.
+    ///
+    /// # Errors
+    /// The same as [`Self::claim`].
+    pub async fn claim_with_notes(
+        &self,
+        log: &str,
+        cursor: &str,
+        options: &ClaimOptions,
+        max_deliveries: u32,
+    ) -> Result<(Claimed, ClaimNotes)> {
         let create = options.create.map(|(mode, start)| wire::NewCursor {
             mode: mode.to_wire(),
             start: Some(start.to_wire()),
@@ -262,7 +287,8 @@ impl Client {
             to_offset: span.to_offset,
             deliveries: span.deliveries,
         });
-        Ok(Claimed {
+        let notes = ClaimNotes { is_full: answer.full, takes_untried: answer.takes_untried };
+        let claimed = Claimed {
             claim: answer.claim,
             handed: handed.collect(),
             holder: Some(answer.holder).filter(|holder| !holder.is_empty()),
@@ -275,7 +301,8 @@ impl Client {
             }),
             incarnation: answer.incarnation,
             position: Position::from_bytes(answer.position),
-        })
+        };
+        Ok((claimed, notes))
     }
 
     /// Acknowledges records, gives them back, or renews a lease. Returns the offset below which
@@ -299,6 +326,18 @@ impl Client {
     ) -> Result<u64> {
         self.send_acknowledgement(wire::Acknowledgement {
             untried_from,
+            ..acknowledgement.to_wire()
+        })
+        .await
+    }
+
+    /// Like [`Self::acknowledge`], but the claim does not count as a delivery of the records in `back`.
+    ///
+    /// # Errors
+    /// The same as [`Self::acknowledge`]. A cluster refuses it unless its claims have [`ClaimNotes::takes_untried`].
+    pub async fn acknowledge_postponed(&self, acknowledgement: &Acknowledgement) -> Result<u64> {
+        self.send_acknowledgement(wire::Acknowledgement {
+            untried: true,
             ..acknowledgement.to_wire()
         })
         .await

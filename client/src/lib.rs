@@ -133,6 +133,7 @@ mod destination;
 mod errors;
 mod feed;
 mod hedge;
+mod lock;
 mod logs;
 pub mod merged;
 mod outbox;
@@ -182,15 +183,16 @@ pub use bookmark::{BadBookmark, Bookmark};
 pub use client::{Client, ClientBuilder};
 pub use commit::{Commit, KAFKA_CURSOR_PREFIX};
 pub use consistency::{Consistency, Level, OnUnmet};
-pub use consumer::{Consume, Consumer, Delivery, TopicEvent};
+pub use consumer::{Consume, Consumer, Delivery, Jobs, MAX_DELAY, RetryDelay, TopicEvent};
 pub use counting::CountingOptions;
 pub use cursors::{
-    Acknowledgement, ClaimOptions, Claimed, CursorClaim, CursorHold, CursorInfo, CursorMode,
-    CursorPlace, Handed, Missed,
+    Acknowledgement, ClaimNotes, ClaimOptions, Claimed, CursorClaim, CursorHold, CursorInfo,
+    CursorJobs, CursorMode, CursorPlace, Handed, Missed,
 };
 pub use dead_letter::DeadLetter;
 pub use errors::{ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Leader, Result, Stamp};
 pub use hedge::Hedging;
+pub use lock::{Lock, LockAttempt, LockHolder, LockRequest};
 pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Trimmed};
 #[cfg(feature = "planted")]
 pub use outbox::plant;

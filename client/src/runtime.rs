@@ -75,6 +75,16 @@ impl Moment {
         Self { at: now(), wall: SystemTime::now() }
     }
 
+    /// On the monotonic clock.
+    pub fn instant(&self) -> Instant {
+        self.at
+    }
+
+    /// On the wall clock, in milliseconds since 1970.
+    pub fn unix_ms(&self) -> u64 {
+        self.wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+    }
+
     /// The time between two moments: the longer one of the two clocks.
     pub fn until(&self, later: &Self) -> Duration {
         let wall = later.wall.duration_since(self.wall).unwrap_or_default();

@@ -17,8 +17,7 @@ pub struct Known {
 }
 
 /// The list.
-pub const ALL: &[Known] =
-    &[Known { name: "queue-stalled", what: "a queue stops at about a thousand waiting retries" }];
+pub const ALL: &[Known] = &[];
 
 /// A known cause, with the faults that provoke it and the names of its findings.
 #[derive(Clone, Copy, Debug)]

@@ -9,6 +9,7 @@
 pub mod alarms;
 pub mod cluster;
 mod codec;
+pub mod cursors;
 pub mod groups;
 pub mod hints;
 pub mod kafka;

@@ -1,7 +1,7 @@
 //! The writes of apply that matter to caches of recent state.
 
 use crate::{
-    keys::{BATCH, CURSOR, JOINT_STEP, LOG, TERM, parse_log, parse_term},
+    keys::{BATCH, CURSOR, JOINT_STEP, LOG, RETRIES, TERM, parse_log, parse_term},
     outcome::LogDescription,
     read::StoredBatch,
     types::{Incarnation, LogIndex, LogName, Term},
@@ -61,7 +61,7 @@ impl Touched {
         let (Write::Put(key, _) | Write::Delete(key)) = write else { return None };
         match key.split_first()? {
             (&LOG, _) => LogName::new(parse_log(key).ok()?).ok().map(Self::Log),
-            (&(CURSOR | JOINT_STEP), rest) => {
+            (&(CURSOR | JOINT_STEP | RETRIES), rest) => {
                 Some(Self::CursorsOf(Incarnation(u64::from_be_bytes(*rest.first_chunk()?))))
             }
             _ => None,

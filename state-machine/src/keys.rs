@@ -20,6 +20,9 @@
 //! | cursor   | `C` incarnation                                                 | number of the log's cursors  |
 //! | cursor   | `C` incarnation, name                                           | [`crate::cursor::Cursor`]    |
 //! | hold     | `H` incarnation, name of a cursor that keeps records            | empty                        |
+//! | retries  | `w` incarnation, name of a cursor, 0, 0                         | totals of its pages of retries |
+//! | retries  | `w` incarnation, name of a cursor, 0, 1, page                   | the page                     |
+//! | retries  | `w` incarnation, name of a cursor, 0, 2, due time, page         | the page's fingerprint       |
 //! | stored   | `U` name of a principal                                         | bytes in its logs, u64       |
 //! | stored   | `U` 0, name of a principal                                      | the same in other groups     |
 //! | copied   | `I` incarnation of a copy, also after its deletion              | empty                        |
@@ -100,6 +103,8 @@ pub const ACCESS: u8 = b'A';
 pub const CURSOR: u8 = b'C';
 /// Table of the cursors that keep records.
 pub const HOLD: u8 = b'H';
+/// Table of the retries that are too many for their cursors' rows.
+pub const RETRIES: u8 = b'w';
 /// Table of what principals store.
 pub const STORED: u8 = b'U';
 /// Table of the incarnations that copies have had.
@@ -245,6 +250,25 @@ pub fn cursor(table: u8, incarnation: Incarnation, name: &str) -> Key {
 pub fn parse_cursor(key: &[u8]) -> Result<&str, Malformed> {
     let name = key.get(OF_INCARNATION_BYTES..).and_then(|name| std::str::from_utf8(name).ok());
     name.ok_or(Malformed("not the key of a cursor"))
+}
+
+/// Key of a row about a cursor's retries, or with fewer numbers the prefix of such keys.
+#[must_use]
+pub fn retries<const N: usize>(of: Incarnation, name: &str, kind: u8, numbers: [u64; N]) -> Key {
+    let mut key = cursor(RETRIES, of, name);
+    key.push(0);
+    key.extend(self::key(kind, numbers));
+    key
+}
+
+/// The cursor's name in such a key.
+///
+/// # Errors
+/// [`Malformed`] if it is none.
+pub fn parse_retries(key: &[u8]) -> Result<&str, Malformed> {
+    let name = key.get(OF_INCARNATION_BYTES..).and_then(|rest| rest.split(|b| *b == 0).next());
+    let name = name.and_then(|name| std::str::from_utf8(name).ok());
+    name.ok_or(Malformed("not the key of a cursor's retries"))
 }
 
 /// Key of the bytes that a principal stores.

@@ -126,6 +126,8 @@ pub enum Form {
     Cursor,
     /// The row about the cursors of a log.
     Cursors,
+    /// The row about a cursor's pages of retries.
+    Retries,
     /// The row about archives.
     Archives,
     /// The row about links, and the rows of their forks and lanes.
@@ -207,6 +209,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Log, 15, FormatLevel::SERVICE),    // how it ages, then another form
     (Form::Placeholders, 1, FormatLevel::SERVICE),
     (Form::Row, 2, FormatLevel::SERVICE), // only its head
+    (Form::Retries, 1, FormatLevel::SERVICE),
 ];
 
 /// The meaning of a number.
@@ -322,6 +325,9 @@ mod tests {
                 Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
                 _ => None,
             },
+            Form::Retries => {
+                crate::cursor::retries::Totals::decode(&bytes).err().map(|why| why.to_string())
+            }
             Form::Record => return reads_field(number),
         };
         why.is_none_or(|why| !UNKNOWN.contains(&why.as_str()))
@@ -368,6 +374,7 @@ mod tests {
             Form::Placement,
             Form::Ties,
             Form::Placeholders,
+            Form::Retries,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));

@@ -199,6 +199,15 @@ limits! {
     /// each acknowledgement writes all of them.
     Replicated MAX_CURSOR_PIECES as "cursor_pieces": usize = 4096;
 
+    /// Most separate spans of waiting retries in a cursor's own row. With more, they all move to pages.
+    Replicated RETRIES_IN_ROW: usize = 512;
+
+    /// A page lists the waiting retries among this many consecutive records.
+    Replicated RETRY_PAGE_RECORDS: u64 = 2048;
+
+    /// Most pages of retries of one cursor. With this many, it hands out only retries.
+    Replicated MAX_RETRY_PAGES as "retry_pages": u64 = 65_536;
+
     /// Longest state of a cursor, bytes. It is for a position in another source, not for data.
     Replicated MAX_CURSOR_STATE_BYTES as "cursor_state": usize = 4096;
 

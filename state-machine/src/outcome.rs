@@ -311,8 +311,13 @@ pub enum Refused {
     #[error("the command could not be decoded: {0}")]
     Undecodable(String),
     /// The log is at a retention limit, and is set to refuse appends instead of trimming.
-    #[error("log {log:?} is full: {limit}")]
-    LogFull { log: LogName, limit: crate::retention::Full },
+    #[error("log {log:?} is full: {limit}{}", held_by(*.oldest_job))]
+    LogFull {
+        log: LogName,
+        limit: crate::retention::Full,
+        /// In a log that trims acknowledged records: the first that some cursor has not acknowledged.
+        oldest_job: Option<Offset>,
+    },
     /// No rule allows it.
     #[error("{}", not_allowed(.principal.as_deref(), *.action, .log.as_deref()))]
     NotAllowed {
@@ -549,6 +554,14 @@ fn claim_lost(cursor: &CursorName, claim: u64, holder: Option<&str>) -> String {
         Some(holder) => format!("claim {claim} of cursor {cursor:?} is lost: {holder:?} took over"),
         None => format!("claim {claim} of cursor {cursor:?} is not in force any more"),
     }
+}
+
+fn held_by(oldest_job: Option<Offset>) -> String {
+    oldest_job.map_or_else(String::new, |offset| {
+        format!(
+            ". Later records are trimmed only when every cursor has acknowledged offset {offset}"
+        )
+    })
 }
 
 fn not_allowed(principal: Option<&str>, action: Action, log: Option<&str>) -> String {

@@ -15,6 +15,7 @@ mod lost;
 mod old_rows;
 mod quota;
 mod record_times;
+mod rehearsal;
 mod rescue;
 mod row_check;
 mod rows;
@@ -39,9 +40,10 @@ pub use self::{
 };
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},
+    apply::Session,
     attributes::{self, Attributes},
     clock::Stamp,
-    cursor::{Cursor, CursorName, PROGRESS_PREFIX},
+    cursor::{Cursor, CursorName, Jobs, PROGRESS_PREFIX, Scene, retries},
     keys::{self, BATCH, BatchKey, CURSOR},
     level::FormatLevel,
     outcome::LogDescription,
@@ -60,6 +62,8 @@ pub struct CursorDescription {
     pub cursor: Cursor,
     /// Records that are unacknowledged.
     pub records: u64,
+    /// The same records by their state.
+    pub jobs: Jobs,
     /// Bytes of the batches from its position on.
     pub bytes: u64,
     /// Records that were trimmed before they were acknowledged.
@@ -303,7 +307,17 @@ impl<V: View> Reader<V> {
         }
         if name.as_str().starts_with(PROGRESS_PREFIX) {
             let (records, bytes, missed, oldest) = (0, 0, 0, None);
-            return Ok(CursorDescription { name, cursor, records, bytes, missed, oldest, now });
+            let jobs = Jobs::default();
+            return Ok(CursorDescription {
+                name,
+                cursor,
+                records,
+                jobs,
+                bytes,
+                missed,
+                oldest,
+                now,
+            });
         }
         let from = cursor.position.max(log.start_offset);
         let (mut bytes, mut oldest) = (0, None);
@@ -320,12 +334,14 @@ impl<V: View> Reader<V> {
             bytes = meta.map_or(0, |meta| meta.total_bytes.saturating_sub(first.bytes_before));
             oldest = Some(first.timestamp);
         }
-        let records = cursor.unacknowledged(log.start_offset, log.next_offset);
+        let scene =
+            Scene { start: log.start_offset, end: log.next_offset, now, level: self.group.level };
+        let session = Session::over(&self.view, self.group.clone());
+        let jobs = retries::count::jobs(&session, log.incarnation, name.as_str(), &cursor, scene)?;
+        let records = jobs.unacknowledged();
         // A cursor counts what it has missed only when a worker comes, which may be never.
-        let missed = cursor
-            .missed_records
-            .saturating_add(cursor.unacknowledged(Offset(0), log.start_offset));
-        Ok(CursorDescription { name, cursor, records, bytes, missed, oldest, now })
+        let missed = cursor.missed_records.saturating_add(jobs.trimmed);
+        Ok(CursorDescription { name, cursor, records, jobs, bytes, missed, oldest, now })
     }
 
     /// Bytes of the batches in all logs of this group that a principal created.

@@ -22,6 +22,7 @@ mod producers;
 mod properties;
 mod prost_agreement;
 mod record_times;
+mod retries;
 mod rocks;
 mod rocks_model;
 mod row_removal;

@@ -33,7 +33,8 @@ class History:
                 effect: Outcome = answer["error"]["effect"] if "error" in answer else "APPLIED"
                 self._appended[command["to"]].append(Appended(copies, [effect] * len(copies), step=step))
             case "work" if "error" not in answer:
-                self._appended[command["to"]].append(Appended(command["fail"], ["APPLIED"] * len(command["fail"])))
+                dead = command["fail"] + command.get("reject", [])
+                self._appended[command["to"]].append(Appended(dead, ["APPLIED"] * len(dead)))
             case "lock":
                 self._locked.add(log)
             case "consume" if "error" not in answer:

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::{
-    Consumer, Source, TopicEvent, claimant::Claimant, missed::OnMissed, outage::OnOutage,
-    partitions::Partitions,
+    Consumer, RetryDelay, Source, TopicEvent, claimant::Claimant, missed::OnMissed,
+    outage::OnOutage, partitions::Partitions,
 };
 use crate::{
     client::Client,
@@ -47,6 +47,9 @@ pub struct Consume {
     pub(super) dead_letter: Option<(u32, String)>,
     /// `None`: the claim size adapts.
     pub(super) max_records: Option<u32>,
+    pub(super) retry_delay: RetryDelay,
+    pub(super) job_timeout: Option<Duration>,
+    pub(super) on_full: Option<Callback<dyn Fn() + Send + Sync>>,
     pub(super) on_missed: Option<OnMissed>,
     pub(super) on_outage: Option<OnOutage>,
     pub(super) on_dead_letter: Option<OnDeadLetter>,
@@ -86,6 +89,9 @@ impl Client {
             start: CursorPlace::default(),
             dead_letter: None,
             max_records: None,
+            retry_delay: RetryDelay::default(),
+            job_timeout: None,
+            on_full: None,
             on_missed: None,
             on_outage: None,
             on_dead_letter: None,
@@ -163,6 +169,28 @@ impl Consume {
         self
     }
 
+    /// Sets how long a record waits after [`Consumer::retry`], or after it has exceeded its time limit.
+    pub fn retry_delay(mut self, delay: RetryDelay) -> Self {
+        self.retry_delay = delay;
+        self
+    }
+
+    /// Limits the time from when the program gets a record until it acknowledges it or gives it back. After that, the
+    /// attempt has failed, and the record comes again after [`Self::retry_delay`]. An ordered cursor's claim is lost.
+    ///
+    /// The consumer can't stop the job, so give that a timeout of its own. Default: no limit.
+    pub fn job_timeout(mut self, limit: Duration) -> Self {
+        self.job_timeout = Some(limit);
+        self
+    }
+
+    /// Calls `report` when a shared cursor has reached one of its limits, and hands out no new records. The consumer
+    /// continues with retries, and with new records once the cursor has space.
+    pub fn on_full(mut self, report: impl Fn() + Send + Sync + 'static) -> Self {
+        self.on_full = Some(Callback(Arc::new(report)));
+        self
+    }
+
     /// Calls `on_missed` with records that were trimmed before they were acknowledged, from [`Self::open`] and
     /// [`Consumer::next`]. Unlike [`Consumer::missed`], it does not have to wait until there are other records.
     pub fn on_missed(mut self, on_missed: impl Fn(&Missed) + Send + Sync + 'static) -> Self {
@@ -218,6 +246,9 @@ impl Consume {
                 return Err(Error::invalid(
                     "a record needs at least 1 attempt before it is a dead letter",
                 ));
+            }
+            if self.job_timeout.is_some_and(|limit| limit.is_zero()) {
+                return Err(Error::invalid("the time limit of a job must be above zero"));
             }
             self.client.await_writing_site(&self.log).await?;
             let source = match self.is_topic {

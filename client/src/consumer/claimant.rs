@@ -22,6 +22,8 @@ pub(super) struct Claimant {
     pub work: Work,
     /// The answer to the last claim is missing, so the cluster may have handed out records.
     pub claiming: bool,
+    /// That the cursor is full has been reported, and no new records have been claimed since.
+    pub is_full: bool,
     pub missed: MissedRecords,
     pub state: Bytes,
     /// Of the last claim.
@@ -38,12 +40,12 @@ pub(super) struct Claimant {
 impl Claimant {
     /// It claims nothing yet.
     pub fn new(settings: Consume, partition: u32) -> Self {
-        let Consume { client, log, cursor, claim, .. } = &settings;
         let outage = Outage::new(settings.on_outage.clone());
         Self {
-            keeper: Keeper::start(client, log, cursor, claim.lease, outage),
+            keeper: Keeper::start(&settings, outage),
             work: Work::None,
             claiming: false,
+            is_full: false,
             missed: MissedRecords::new(settings.on_missed.clone()),
             state: Bytes::new(),
             origin: Arc::new(Origin { partition, ..Origin::default() }),

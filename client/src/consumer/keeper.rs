@@ -1,6 +1,7 @@
 //! Acknowledges in the background, a few times a second, and renews the lease.
 
 mod offer;
+mod slow;
 
 use std::{
     collections::BTreeMap,
@@ -10,14 +11,15 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_proto::v1 as wire;
 use tokio::sync::{Notify, watch};
 
-use self::offer::Offer;
 pub(super) use self::offer::Settled;
-use super::outage::Outage;
+use self::{offer::Offer, slow::TimeLimit};
+use super::{Consume, outage::Outage, progress::Progress};
 use crate::{
     client::Client,
-    cursors::Acknowledgement,
+    cursors::{Acknowledgement, Claimed, Handed},
     errors::{Error, Result},
     runtime::{self, Instant},
 };
@@ -46,6 +48,22 @@ fn ended(claim: u64) -> Error {
     Error::of(crate::ErrorKind::ClaimLost, format!("claim {claim} has ended"))
 }
 
+/// Records that are given back.
+#[derive(Debug)]
+pub(super) struct Back {
+    pub span: Range<u64>,
+    pub delay: Duration,
+    /// This claim does not count as a delivery of them.
+    pub untried: bool,
+}
+
+/// An acknowledgement that is due.
+struct Due {
+    ack: Acknowledgement,
+    /// See [`Back::untried`].
+    untried: bool,
+}
+
 /// What remains to be sent for a claim.
 #[derive(Debug)]
 struct Open {
@@ -58,7 +76,7 @@ struct Open {
     /// The program has not tried the records from here on.
     untried_from: u64,
     done: Vec<Range<u64>>,
-    back: Vec<(Range<u64>, Duration)>,
+    back: Vec<Back>,
     /// To be stored with the next acknowledgement.
     next_state: Option<Bytes>,
     /// To be stored with what is in `done` and `back`.
@@ -66,13 +84,18 @@ struct Open {
     renewed: Instant,
     lost: Lost,
     offer: Offer,
+    handed: Vec<Handed>,
+    progress: Progress,
+    takes_untried: bool,
+    /// Why the claim of an ordered cursor is lost, once what is in `back` has been sent.
+    timed_out: Option<Error>,
 }
 
 impl Open {
     /// On an ordered cursor an acknowledgement covers all earlier records, so it can't follow a record that was given
     /// back. Everything after that record is redelivered.
     fn is_after_what_is_back(&self, span: &Range<u64>) -> bool {
-        let back = self.back.iter().map(|(back, _)| back.start);
+        let back = self.back.iter().map(|back| back.span.start);
         self.left.is_none() && back.chain(self.offer.moving_offset).any(|start| span.end > start)
     }
 
@@ -92,6 +115,15 @@ impl Open {
         }
         self.held = rest;
         settled
+    }
+
+    fn give_back(&mut self, back: Back) {
+        if self.left.is_none() {
+            self.done.iter_mut().for_each(|done| done.end = done.end.min(back.span.start));
+            self.done.retain(|done| !done.is_empty());
+        }
+        let spans = self.settle(back.span.clone());
+        self.back.extend(spans.into_iter().map(|span| Back { span, ..back }));
     }
 
     /// Takes what the cluster has confirmed out of `done`.
@@ -115,6 +147,7 @@ pub(super) struct Keeper {
     log: String,
     cursor: String,
     lease: Duration,
+    time_limit: Option<TimeLimit>,
     /// By the number of the claim.
     open: Mutex<BTreeMap<u64, Open>>,
     /// One acknowledgement at a time, so that none overtakes another.
@@ -143,18 +176,14 @@ fn records<'a>(spans: impl IntoIterator<Item = &'a Range<u64>>) -> u64 {
 }
 
 impl Keeper {
-    pub(super) fn start(
-        client: &Client,
-        log: &str,
-        cursor: &str,
-        lease: Duration,
-        outage: Outage,
-    ) -> Arc<Self> {
+    pub(super) fn start(settings: &Consume, outage: Outage) -> Arc<Self> {
+        let delay = settings.retry_delay;
         let this = Arc::new(Self {
-            client: client.detached(),
-            log: log.to_owned(),
-            cursor: cursor.to_owned(),
-            lease,
+            client: settings.client.detached(),
+            log: settings.log.clone(),
+            cursor: settings.cursor.clone(),
+            lease: settings.claim.lease,
+            time_limit: settings.job_timeout.map(|limit| TimeLimit { limit, delay }),
             open: Mutex::default(),
             sending: tokio::sync::Mutex::default(),
             lost: watch::Sender::new(None),
@@ -171,10 +200,13 @@ impl Keeper {
         change(&mut self.open.lock().expect("nothing panics while holding it"))
     }
 
-    /// A new claim on these records. `None`: on all, without end.
-    pub(super) fn begin(&self, claim: u64, incarnation: u64, held: Option<Vec<Range<u64>>>) {
+    /// Keeps the claim in this answer, if there is one.
+    pub(super) fn begin(&self, claimed: &Claimed, takes_untried: bool) {
+        let Some(claim) = claimed.claim else { return };
+        let span = |handed: &Handed| handed.to_offset.map(|to| handed.from_offset..to);
+        let held: Option<Vec<Range<u64>>> = claimed.handed.iter().map(span).collect();
         let open = Open {
-            incarnation,
+            incarnation: claimed.incarnation,
             left: held.as_ref().map(records),
             held: held.unwrap_or_default(),
             untried_from: 0,
@@ -185,6 +217,10 @@ impl Keeper {
             renewed: runtime::now(),
             lost: Lost::default(),
             offer: Offer::default(),
+            handed: claimed.handed.clone(),
+            progress: Progress::new(self.time_limit.is_some()),
+            takes_untried,
+            timed_out: None,
         };
         self.with(|all| all.insert(claim, open));
     }
@@ -193,6 +229,17 @@ impl Keeper {
     pub(super) fn flag(&self, claim: u64) -> Lost {
         let flag = self.with(|all| all.get(&claim).map(|open| open.lost.clone()));
         flag.unwrap_or_else(|| Lost(Arc::new(ended(claim).into())))
+    }
+
+    /// The progress of a claim. That of one which has ended is shared with nothing.
+    pub(super) fn progress(&self, claim: u64) -> Progress {
+        let shared = self.with(|all| all.get(&claim).map(|open| open.progress.clone()));
+        shared.unwrap_or_else(|| Progress::new(false))
+    }
+
+    /// Whether the cluster that has granted this claim would refuse [`Back::untried`].
+    pub(super) fn refuses_untried(&self, claim: u64) -> bool {
+        self.with(|all| all.get(&claim).is_some_and(|open| !open.takes_untried))
     }
 
     /// Removes a claim that is lost. False if it had ended before.
@@ -225,15 +272,10 @@ impl Keeper {
         });
     }
 
-    pub(super) fn back(&self, claim: u64, span: Range<u64>, delay: Duration) {
+    pub(super) fn back(&self, claim: u64, back: Back) {
         self.with(|all| {
             if let Some(open) = all.get_mut(&claim) {
-                if open.left.is_none() {
-                    open.done.iter_mut().for_each(|done| done.end = done.end.min(span.start));
-                    open.done.retain(|done| !done.is_empty());
-                }
-                let back = open.settle(span);
-                open.back.extend(back.into_iter().map(|span| (span, delay)));
+                open.give_back(back);
                 open.state = open.next_state.take().or(open.state.take());
             }
         });
@@ -304,7 +346,7 @@ impl Keeper {
     }
 
     /// The next acknowledgement to send, if any. It stays in [`Open`] until it has arrived.
-    fn next(&self) -> Option<Acknowledgement> {
+    fn next(&self) -> Option<Due> {
         self.with(|all| {
             let due = |open: &Open| {
                 !open.done.is_empty()
@@ -313,27 +355,30 @@ impl Keeper {
                     || open.renewed.elapsed() >= self.lease / 3
             };
             let (claim, open) = all.iter().find(|(_, open)| due(open))?;
-            let delay = open.back.first().map(|(_, delay)| *delay);
-            let same = |(_, other): &&(Range<u64>, Duration)| Some(*other) == delay;
+            let first = open.back.first().map(|back| (back.delay, back.untried));
+            let (delay, untried) = first.unwrap_or_default();
+            let same = |back: &&Back| (back.delay, back.untried) == (delay, untried);
             let back = open.back.iter().take(SPANS).take_while(same);
-            Some(Acknowledgement {
+            let ack = Acknowledgement {
                 log: self.log.clone(),
                 cursor: self.cursor.clone(),
                 claim: *claim,
                 incarnation: Some(open.incarnation),
                 done: open.done.iter().take(SPANS).cloned().collect(),
-                back: back.map(|(span, _)| span.clone()).collect(),
-                delay: delay.unwrap_or_default(),
+                back: back.map(|back| back.span.clone()).collect(),
+                delay,
                 lease: Some(self.lease),
                 state: open.state.clone(),
                 release: false,
-            })
+            };
+            Some(Due { ack, untried })
         })
     }
 
-    fn said(&self, said: &Acknowledgement) {
+    /// Returns why the claim is lost, if this acknowledgement has ended it against the program's will.
+    fn said(&self, said: &Acknowledgement) -> Option<Error> {
         self.with(|all| {
-            let Some(open) = all.get_mut(&said.claim) else { return };
+            let open = all.get_mut(&said.claim)?;
             open.confirm(&said.done);
             open.back.drain(..said.back.len());
             if open.state == said.state {
@@ -344,9 +389,13 @@ impl Keeper {
             open.left = open.left.map(|left| left.saturating_sub(settled));
             // What is given back ends a claim without end.
             if open.left == Some(0) || open.left.is_none() && !said.back.is_empty() {
+                if open.timed_out.is_some() {
+                    return open.timed_out.take();
+                }
                 all.remove(&said.claim);
             }
-        });
+            None
+        })
     }
 
     /// Whether the cluster has yet to confirm records that the program has settled.
@@ -393,11 +442,16 @@ impl Keeper {
     }
 
     /// The caller holds [`Self::sending`].
-    async fn say(&self, next: &Acknowledgement) -> Result<()> {
-        let answer = self.client.acknowledge(next).await;
+    async fn say(&self, Due { ack: next, untried }: &Due) -> Result<()> {
+        let sent = wire::Acknowledgement { untried: *untried, ..next.to_wire() };
+        let answer = self.client.send_acknowledgement(sent).await;
         self.outage.note(answer.as_ref().err());
         match &answer {
-            Ok(_) => self.said(next),
+            Ok(_) => {
+                if let Some(why) = self.said(next).filter(|why| self.lose(next.claim, why)) {
+                    self.lost.send_replace(Some((next.claim, why)));
+                }
+            }
             Err(error) => {
                 // Otherwise its worker has been told in the meantime.
                 if !error.is_retryable() && self.lose(next.claim, error) {
@@ -445,6 +499,7 @@ async fn keep(keeper: Weak<Keeper>) {
     loop {
         runtime::sleep(EVERY).await;
         let Some(keeper) = keeper.upgrade() else { return };
+        keeper.give_back_slow_work();
         // Tried again at the next turn.
         if let Err(error) = keeper.send_all().await {
             tracing::debug!(log = keeper.log, cursor = keeper.cursor, %error, "not acknowledged");

@@ -6,6 +6,7 @@
 //! - `partitions`: gets the deliveries of a topic, from a task for each `partition`; `turn`: keeps
 //!   their last attempts apart.
 //! - `keeper`: acknowledges and renews in the background.
+//! - `progress`: which records the program has begun; `retry_delay`: how long a failed one waits.
 //! - `results`: appends results and dead letters.
 //! - `size`: how many records to claim.
 //! - `outage`: waits while the cluster is unavailable.
@@ -18,32 +19,32 @@ mod missed;
 mod outage;
 mod partition;
 mod partitions;
+mod progress;
 mod results;
+mod retry_delay;
 mod size;
 mod turn;
 mod work;
 
-use std::{
-    collections::HashMap,
-    ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
-pub use self::{builder::Consume, partitions::TopicEvent};
+pub use self::{
+    builder::Consume,
+    partitions::TopicEvent,
+    progress::Jobs,
+    retry_delay::{MAX_DELAY, RetryDelay},
+};
 use self::{
     claimant::Claimant,
-    keeper::{Keeper, Lost},
+    keeper::{Back, Keeper, Lost},
     partitions::Partitions,
+    progress::Progress,
 };
 use crate::{
     cursors::Missed,
-    errors::Result,
+    errors::{Error, ErrorKind, Result},
     position::ProducerId,
     runtime,
     stored::{ReadBatch, ReadRecord},
@@ -72,21 +73,25 @@ pub struct Delivery {
     ordered: bool,
     lost: Lost,
     origin: Arc<Origin>,
-    /// On an ordered cursor, the first record that was given back. All deliveries of a claim share it.
-    returned: Arc<AtomicU64>,
+    /// All deliveries of a claim share it.
+    progress: Progress,
     state: Bytes,
 }
 
 impl Delivery {
     /// The records, one by one. They end early if the claim is lost, because another worker then has the rest.
     /// On an ordered cursor or a topic, they also end when one is given back, so that no later record overtakes it.
+    /// On a shared cursor, they end once the claim has taken a second, and idle workers get the rest.
     pub fn records(&self) -> impl Iterator<Item = Result<ReadRecord>> + Send + use<> {
-        let lost = self.lost.clone();
-        let returned = self.returned.clone();
-        let comes_again = move |read: &ReadRecord| read.offset >= returned.load(Ordering::Relaxed);
-        self.batch
-            .records()
-            .take_while(move |read| !lost.get() && !read.as_ref().is_ok_and(&comes_again))
+        let (lost, mut jobs) = (self.lost.clone(), self.jobs());
+        self.batch.records().take_while(move |_| !lost.get() && jobs.next().is_some())
+    }
+
+    /// The offsets of the same records, for a program that reads [`Self::batch`] itself. Take each one when its work
+    /// begins. Unlike the records, they don't end when the claim is lost.
+    #[must_use]
+    pub fn jobs(&self) -> Jobs {
+        self.progress.jobs(self.batch.offsets())
     }
 
     /// Whether the claim is known to be lost: another worker took over, or the cursor was moved or deleted. The worker
@@ -215,18 +220,20 @@ impl Consumer {
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound) if the log was deleted
     /// - [`CursorNotFound`](crate::ErrorKind::CursorNotFound) if the cursor was deleted
     pub async fn next(&mut self) -> Result<Delivery> {
-        match &mut self.source {
+        let delivery = match &mut self.source {
             Source::Log(claimant) => {
                 let delivery = claimant.receive().await?;
                 claimant.keeper.untried_from(delivery.claim, delivery.batch.offsets().end);
-                Ok(delivery)
+                delivery
             }
             Source::Topic(partitions) => {
                 let delivery = partitions.next().await?;
                 self.state = delivery.state.clone();
-                Ok(delivery)
+                delivery
             }
-        }
+        };
+        delivery.progress.begin(delivery.batch.offsets());
+        Ok(delivery)
     }
 
     /// Sends the acknowledgements so far, renews the lease if that is due, and returns whether the claim is still
@@ -290,14 +297,44 @@ impl Consumer {
 
     /// Gives records back, to be delivered again after `delay`. For an ordered cursor, to the next worker that claims
     /// it; it is too late for that once the acknowledgement of a later record was sent.
+    ///
+    /// A delay above [`MAX_DELAY`] is shortened to that.
     pub fn give_back(&mut self, delivery: &Delivery, offsets: Range<u64>, delay: Duration) {
-        if offsets.is_empty() {
+        if delay > MAX_DELAY {
+            tracing::warn!(?delay, "records come again after 24 hours, which is the longest delay");
+        }
+        self.back(delivery, Back { span: offsets, delay: delay.min(MAX_DELAY), untried: false });
+    }
+
+    /// Like [`Self::give_back`], but this delivery does not count as an attempt. For a job that can't run yet.
+    ///
+    /// # Errors
+    /// - [`Invalid`](ErrorKind::Invalid) if the delay is above [`MAX_DELAY`]
+    /// - [`Unsupported`](ErrorKind::Unsupported) if the cluster is below format level 15
+    pub fn postpone(
+        &mut self,
+        delivery: &Delivery,
+        offsets: Range<u64>,
+        delay: Duration,
+    ) -> Result<()> {
+        retry_delay::check(delay)?;
+        if self.keeper(delivery).refuses_untried(delivery.claim) {
+            let why = "postponing needs format level 15; nothing was changed. Finish the upgrade to 0.10.0, \
+                       or give the records back";
+            return Err(Error::of(ErrorKind::Unsupported, why));
+        }
+        self.back(delivery, Back { span: offsets, delay, untried: true });
+        Ok(())
+    }
+
+    fn back(&mut self, delivery: &Delivery, back: Back) {
+        if back.span.is_empty() {
             return;
         }
         if delivery.ordered {
-            delivery.returned.fetch_min(offsets.start, Ordering::Relaxed);
+            delivery.progress.return_from(back.span.start);
         }
-        self.keeper(delivery).back(delivery.claim, offsets, delay);
+        self.keeper(delivery).back(delivery.claim, back);
         if delivery.ordered {
             self.stop(delivery);
         }

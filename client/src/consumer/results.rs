@@ -4,7 +4,9 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use futures::future::BoxFuture;
 
-use super::{Consume, Consumer, Delivery, TopicEvent, builder::Callback, keeper::Keeper};
+use super::{
+    Consume, Consumer, Delivery, TopicEvent, builder::Callback, keeper::Keeper, retry_delay,
+};
 use crate::{
     append::{AppendPart, Appended},
     cursors::Acknowledgement,
@@ -56,8 +58,10 @@ impl Consumer {
         Box::pin(async move {
             let keeper = self.keeper(delivery);
             let claim = delivery.claim;
-            let done = delivery.batch.offsets();
-            if keeper.come_again(claim, &done) {
+            // Other workers may have the records that `Delivery::records` has left out.
+            let kept = delivery.progress.begin(delivery.batch.offsets());
+            let done = if delivery.ordered { delivery.batch.offsets() } else { kept };
+            if done.is_empty() || keeper.come_again(claim, &done) {
                 let message =
                     "these records come again, because they or earlier ones were given back";
                 return Err(Error::of(ErrorKind::ClaimLost, message));
@@ -109,7 +113,8 @@ impl Consumer {
     /// result is `None` then, and the delivery's later records come again.
     ///
     /// # Errors
-    /// - [`Invalid`](ErrorKind::Invalid) if the delivery has no such record
+    /// - [`Invalid`](ErrorKind::Invalid) if the delivery has no such record, or the delay is above
+    ///   [`MAX_DELAY`](super::MAX_DELAY)
     /// - any error of [`Client::move_dead_letter`](crate::Client::move_dead_letter)
     pub async fn fail(
         &mut self,
@@ -118,6 +123,57 @@ impl Consumer {
         error: &str,
         delay: Duration,
     ) -> Result<Option<DeadLetter>> {
+        retry_delay::check(delay)?;
+        let is_last = delivery.attempts(offset) >= self.settings.max_deliveries();
+        self.settle_failure(delivery, offset, error, delay, is_last).await
+    }
+
+    /// Like [`Self::fail`], with the delay of [`Self::retry_delay`].
+    ///
+    /// # Errors
+    /// The same as [`Self::fail`].
+    pub async fn retry(
+        &mut self,
+        delivery: &Delivery,
+        offset: u64,
+        error: &str,
+    ) -> Result<Option<DeadLetter>> {
+        self.fail(delivery, offset, error, self.retry_delay(delivery, offset)).await
+    }
+
+    /// How long a record should wait if this attempt fails, by [`Consume::retry_delay`].
+    #[must_use]
+    pub fn retry_delay(&self, delivery: &Delivery, offset: u64) -> Duration {
+        self.settings.retry_delay.after(delivery.attempts(offset), delivery.progress.jitter())
+    }
+
+    /// Like [`Self::fail`] in a record's last attempt: it is moved to the dead-letter log, and not tried again.
+    ///
+    /// # Errors
+    /// The same as [`Self::fail`], and [`Invalid`](ErrorKind::Invalid) if this consumer has no dead-letter log.
+    pub async fn reject(
+        &mut self,
+        delivery: &Delivery,
+        offset: u64,
+        error: &str,
+    ) -> Result<Option<DeadLetter>> {
+        if self.settings.dead_letter.is_none() {
+            return Err(Error::invalid(
+                "rejecting a record needs a dead-letter log; nothing was changed. Set one, or \
+                 acknowledge the record to drop it",
+            ));
+        }
+        self.settle_failure(delivery, offset, error, Duration::ZERO, true).await
+    }
+
+    async fn settle_failure(
+        &mut self,
+        delivery: &Delivery,
+        offset: u64,
+        error: &str,
+        delay: Duration,
+        is_last: bool,
+    ) -> Result<Option<DeadLetter>> {
         if !delivery.batch.offsets().contains(&offset) {
             return Err(Error::invalid(format!("the delivery has no record at offset {offset}")));
         }
@@ -125,8 +181,8 @@ impl Consumer {
         let keeper = self.keeper(delivery);
         // On an ordered cursor, a move would also acknowledge an earlier record that was given back.
         let can_move = !delivery.is_lost() && !keeper.come_again(delivery.claim, &one);
-        if let Some((after, log)) = &self.settings.dead_letter
-            && attempts >= *after
+        if let Some((_, log)) = &self.settings.dead_letter
+            && is_last
             && can_move
         {
             let letter = DeadLetter { offset, log: log.clone(), attempts, error: error.to_owned() };
@@ -139,7 +195,7 @@ impl Consumer {
             if let Some(moved) = self.unless_delayed(&mut moving).await {
                 return moved.map(Some);
             }
-            delivery.returned.fetch_min(offset, Ordering::Relaxed);
+            delivery.progress.return_from(offset);
             keeper.withdraw_after(delivery.claim, offset, moving);
             return Ok(None);
         }

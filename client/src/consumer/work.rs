@@ -1,12 +1,11 @@
 //! Claiming records, and reading those that were claimed.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use super::{Consume, Delivery, Origin, claimant::Claimant};
+use super::{
+    Consume, Delivery, Origin, builder::Callback, claimant::Claimant, keeper::Back,
+    progress::Progress,
+};
 use crate::{
     consistency::Consistency,
     cursors::{Claimed, CursorMode, Handed},
@@ -46,8 +45,7 @@ pub(super) enum Work {
         suspects_end: u64,
         /// Read, and not delivered yet.
         unread: Option<ReadBatch>,
-        /// The first record that the program has given back.
-        returned: Arc<AtomicU64>,
+        progress: Progress,
     },
     /// What was handed to this worker.
     Shared {
@@ -58,6 +56,7 @@ pub(super) enum Work {
         reader: Option<(Box<Reader>, Handed)>,
         /// When the program got the first records, and how many it has got.
         delivered: Option<(Instant, u32)>,
+        progress: Progress,
     },
 }
 
@@ -68,18 +67,17 @@ impl Claimant {
         self.claiming = true;
         // A limit tells the cluster that the log and its dead letters must stay in one group.
         let limit = if self.settings.is_topic { 0 } else { self.settings.max_deliveries() };
-        let claimed = client.claim_limited(log, cursor, claim, limit).await;
+        let claimed = client.claim_with_notes(log, cursor, claim, limit).await;
         self.claiming = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
-        let claimed = claimed?;
+        let (claimed, notes) = claimed?;
         self.keeper.outage.note(None);
-        if let Some(claim) = claimed.claim {
-            let span = |handed: &Handed| handed.to_offset.map(|to| handed.from_offset..to);
-            self.keeper.begin(
-                claim,
-                claimed.incarnation,
-                claimed.handed.iter().map(span).collect(),
-            );
+        self.keeper.begin(&claimed, notes.takes_untried);
+        if notes.is_full && !self.is_full {
+            tracing::warn!(log, cursor, "the cursor is full, and hands out no new records");
+            self.settings.on_full.iter().for_each(|Callback(report)| report());
         }
+        let has_new_records = claimed.handed.iter().any(|handed| handed.deliveries == 1);
+        self.is_full = notes.is_full || self.is_full && !has_new_records;
         self.state = claimed.state.clone();
         self.missed.claimed(claimed.missed.clone());
         Ok(claimed)
@@ -97,6 +95,7 @@ impl Claimant {
             incarnation: claimed.incarnation,
         });
         let Consume { client, log, .. } = &self.settings;
+        let progress = self.keeper.progress(claim);
         self.work = match first.to_offset {
             None => {
                 let consistency = Consistency::eventual().at_least(claimed.position.clone());
@@ -111,7 +110,7 @@ impl Claimant {
                     deliveries: first.deliveries,
                     suspects_end: if is_last { first.from_offset + SUSPECTS } else { 0 },
                     unread: None,
-                    returned: Arc::new(u64::MAX.into()),
+                    progress,
                 }
             }
             Some(_) => Work::Shared {
@@ -120,6 +119,7 @@ impl Claimant {
                 handed: claimed.handed.into(),
                 reader: None,
                 delivered: None,
+                progress,
             },
         };
         // The next claim is another one.
@@ -173,7 +173,7 @@ impl Claimant {
                     }
                 }
             }
-            Work::Ordered { claim, tailer, first, deliveries, suspects_end, unread, returned } => {
+            Work::Ordered { claim, tailer, first, deliveries, suspects_end, unread, progress } => {
                 let Some(rest) = unread else {
                     match tailer.next().await? {
                         TailEvent::Batch(batch) => *unread = Some(batch),
@@ -198,6 +198,11 @@ impl Claimant {
                 unread.take_if(|rest| rest.offsets().is_empty());
                 let deliveries = if start == *first { *deliveries } else { 1 };
                 let (claim, lost) = (*claim, self.keeper.flag(*claim));
+                if !progress.reserve(&batch.offsets()) {
+                    // The claim is about to end, because an earlier record has exceeded its time limit.
+                    self.work = Work::None;
+                    return Ok(None);
+                }
                 return Ok(Some(Delivery {
                     batch,
                     deliveries,
@@ -205,11 +210,11 @@ impl Claimant {
                     ordered: true,
                     lost,
                     origin: self.origin.clone(),
-                    returned: returned.clone(),
+                    progress: progress.clone(),
                     state: self.state.clone(),
                 }));
             }
-            Work::Shared { claim, position, handed, reader, delivered } => {
+            Work::Shared { claim, position, handed, reader, delivered, progress } => {
                 let lost = self.keeper.flag(*claim);
                 if lost.get() {
                     (*handed, *reader) = (VecDeque::new(), None);
@@ -217,7 +222,8 @@ impl Claimant {
                 let Some((open, rest)) = reader else {
                     let Some(next) = handed.front_mut() else {
                         if let Some((since, records)) = *delivered {
-                            self.size.worked(records, since.elapsed());
+                            let records = records.saturating_sub(progress.unused() as u32);
+                            self.size.worked(records.max(1), since.elapsed());
                         }
                         self.work = Work::None;
                         return Ok(None);
@@ -242,7 +248,9 @@ impl Claimant {
                                 Some(first) if first > next.from_offset => {
                                     // The next claim names them.
                                     let gone = next.from_offset..first;
-                                    self.keeper.back(*claim, gone, Duration::ZERO);
+                                    let back =
+                                        Back { span: gone, delay: Duration::ZERO, untried: false };
+                                    self.keeper.back(*claim, back);
                                     next.from_offset = first;
                                 }
                                 _ => return Err(error),
@@ -256,6 +264,9 @@ impl Claimant {
                 };
                 let claim = *claim;
                 match open.next_batch().await {
+                    Ok(Some(batch)) if !progress.reserve(&batch.offsets()) => {
+                        (*handed, *reader) = (VecDeque::new(), None);
+                    }
                     Ok(Some(batch)) => {
                         let deliveries = rest.deliveries;
                         rest.from_offset = batch.offsets().end;
@@ -268,7 +279,7 @@ impl Claimant {
                             ordered: false,
                             lost,
                             origin: self.origin.clone(),
-                            returned: Arc::new(u64::MAX.into()),
+                            progress: progress.clone(),
                             state: self.state.clone(),
                         }));
                     }

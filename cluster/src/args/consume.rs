@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Arg, Args};
+use quorate_client::RetryDelay;
 use quorate_kit::output::{records::Show, units};
 
 use super::Place;
@@ -14,6 +15,7 @@ Examples:
   quorate consume orders --cursor billing -- sh -c 'echo \"order: $1\"' sh {}
   quorate consume mails --cursor senders --shared --concurrency 8 --command-timeout 1m -- sendmail -t
   quorate consume mails --cursor senders --shared --dead-letter '{mails}-failed' -- sendmail -t
+  quorate consume hooks --cursor send --shared --retry-after 1s..5m --postpone-on 75 -- ./send.sh
 
 Without a command, the records are printed and acknowledged. A command runs once for each record: \
 {} stands for the record's value; without {}, the value is its standard input. {} inside a script, \
@@ -44,6 +46,13 @@ Each partition is processed in order, and so is each key. A record that fails ho
 own partition.
 
 Commands run as with quorate consume, and also get QUORATE_RECORD_PARTITION.";
+
+/// One time, or the first and the longest.
+fn retry_delay(text: &str) -> Result<RetryDelay, String> {
+    let (first, longest) = text.split_once("..").unwrap_or((text, text));
+    let (first, longest) = (units::parse_duration(first)?, units::parse_duration(longest)?);
+    RetryDelay::new(first, longest).map_err(|error| error.message().to_owned())
+}
 
 /// Words an option of `quorate consume` for `quorate topic consume`.
 pub(super) fn for_topic(arg: Arg) -> Arg {
@@ -84,9 +93,18 @@ pub struct ConsumeArgs {
     /// Stop after this many records
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// How long to wait before a failed record is delivered again
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = units::parse_duration)]
-    pub retry_after: Duration,
+    /// How long to wait before a failed record is delivered again; with a range such as 1s..5m, the
+    /// delay doubles with each attempt
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = retry_delay)]
+    pub retry_after: RetryDelay,
+    /// If the command exits with this code, move its record to the dead-letter log at once
+    #[arg(long, value_name = "CODE", requires_all = ["dead_letter", "command"])]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..))]
+    pub reject_on: Option<u8>,
+    /// If the command exits with this code, deliver its record again without counting an attempt
+    #[arg(long, value_name = "CODE", requires = "command")]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..))]
+    pub postpone_on: Option<u8>,
     /// Move a record that failed too often to this log, which must be in the same group
     #[arg(long, value_name = "LOG")]
     pub dead_letter: Option<String>,

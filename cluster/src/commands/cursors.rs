@@ -19,6 +19,10 @@ fn age(cursor: &CursorInfo, now_ms: u64) -> String {
     cursor.oldest_ms.map_or_else(|| "-".to_owned(), |oldest| units::duration(age(oldest)))
 }
 
+/// What a shared cursor at one of its limits does.
+pub(super) const FULL: &str = "it hands out no new records until some of its running or delayed jobs \
+    are done; see docs/reference/workers.md";
+
 fn table(cursors: &[CursorInfo], now_ms: u64, color: bool) -> String {
     let mut table = Table::new(&[
         ("CURSOR", Align::Left),
@@ -65,6 +69,16 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
             .oldest_ms
             .map_or(String::new(), |_| { format!("; the oldest is {} old", age(cursor, now_ms)) }),
     );
+    if let Some(jobs) = cursor.jobs.filter(|_| CursorMode::of(cursor) == CursorMode::Shared) {
+        let [ready, running, delayed, dead] =
+            [jobs.ready, jobs.running, jobs.delayed, cursor.dead_letters].map(units::grouped);
+        text += &format!(
+            "  jobs     {ready} ready, {running} running, {delayed} delayed, {dead} dead\n"
+        );
+        if jobs.full {
+            text += &format!("  full     {FULL}\n");
+        }
+    }
     for claim in &cursor.claims {
         let lease = match claim.lease_left_ms {
             0 => "its lease has expired".to_owned(),

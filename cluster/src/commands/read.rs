@@ -33,7 +33,7 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     };
     let mut read = client.read(&args.log).consistency(consistency);
     if let Some(node) = &args.node {
-        read = read.at(&sdk::endpoint(&client, node)?);
+        read = read.at(&sdk::endpoint(&client, node).await?);
     }
     let whole_log = read.clone();
     if let Some(start) = args.start.place() {
@@ -109,7 +109,7 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
         tail = tail.last(n);
     }
     if let Some(node) = &args.node {
-        tail = tail.at(&sdk::endpoint(&client, node)?);
+        tail = tail.at(&sdk::endpoint(&client, node).await?);
     }
     if args.skip_trimmed {
         tail = tail.on_trimmed(quorate_client::OnTrimmed::Skip);

@@ -283,10 +283,11 @@ fn the_examples_in_the_manual_are_those_of_the_conformance_tests() {
 }
 
 #[test]
-fn a_command_that_waits_for_its_own_lock_is_warned() {
+fn a_command_that_takes_its_own_lock_again_fails_at_once() {
     let cluster = Cluster::of(1);
-    let inner = [env!("CARGO_BIN_EXE_quorate"), "lock", "job", "--wait", "100ms", "--", "true"];
-    let nested = cluster.quorate(&[&["lock", "job", "--"][..], &inner].concat());
-    assert!(!nested.status.success(), "{nested:?}");
-    assert_eq!(text(&nested.stderr).matches("it waits for itself").count(), 1, "{nested:?}");
+    let lock = |name| [env!("CARGO_BIN_EXE_quorate"), "lock", name, "--"];
+    let words = [&lock("job")[1..], &lock("other"), &lock("job"), &["true"]].concat();
+    let nested = cluster.quorate(&words);
+    assert_eq!(nested.status.code(), Some(75), "{nested:?}");
+    assert_eq!(text(&nested.stderr).matches("locks are not reentrant").count(), 1, "{nested:?}");
 }

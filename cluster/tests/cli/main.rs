@@ -36,6 +36,7 @@ mod proxy;
 mod released;
 mod restore;
 mod retention;
+mod retries;
 mod scripts;
 mod service_list;
 mod services;

@@ -378,6 +378,23 @@ pub const ALL: &[Mutant] = &[
         caught_as: &["lost-claim-acknowledged"],
     },
     Mutant {
+        name: "paged_retries_dropped",
+        what: "retries that leave a cursor's row are listed in no page",
+        breaks: "P18",
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Queue,
+                concurrency: 12,
+                rate: 1_000,
+                windows: &[],
+                time_limit: 14,
+            }
+            .plan(seed)
+        },
+        caught_as: &["record-skipped"],
+    },
+    Mutant {
         name: "lease_lost_at_election",
         what: "all leases end when a leader is elected",
         breaks: "P18",

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{KEEPER, LATE, Mix, PIPE, QUEUE, SPREAD};
+use super::{KEEPER, LATE, Mix, PIPE, QUEUE, RETRYING, SPREAD};
 use crate::{
     sdk::Sdk,
     world::{kafka::Library, needs::Need, topology::Service},
@@ -210,7 +210,8 @@ impl Workload {
             }
             Self::Queue => {
                 let feeders = (writers / 4).max(1);
-                let jobs = vec![QUEUE; writers.saturating_sub(feeders).max(2)];
+                let mut jobs = vec![QUEUE; writers.saturating_sub(feeders).max(2)];
+                jobs.extend([RETRYING; 2]);
                 Mix { feeders, jobs, ..none }
             }
             Self::Pipe => {

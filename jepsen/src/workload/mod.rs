@@ -60,7 +60,7 @@ use quorate_proto::v1::TableLimits;
 use through_sdk::ThroughSdk;
 use tokio::task::JoinSet;
 use workers::Worker;
-pub use workers::{Job, PIPE, QUEUE, SPREAD};
+pub use workers::{Job, PIPE, QUEUE, RETRYING, SPREAD};
 
 use crate::{
     direct::{Direct, Failure},

@@ -46,6 +46,14 @@ pub struct Job {
 /// Many workers share the records of a log.
 pub const QUEUE: Job = Job { log: "work/queue", cursor: "workers", shared: true, output: None };
 
+/// The same records for a second service, which fails every second one at first. So many retries then wait that they
+/// move to pages.
+pub const RETRYING: Job = Job { cursor: "retrying", ..QUEUE };
+
+/// How many records a worker of [`RETRYING`] claims, and how long half of them wait at least.
+const RETRYING_CLAIM: u64 = 200;
+const RETRYING_DELAY_MS: u64 = 4_000;
+
 /// Results go to another log in the order of the records.
 pub const PIPE: Job = Job {
     log: "work/{pipe}-in",
@@ -143,6 +151,7 @@ impl Worker {
         let (records, bytes) = MOST_OF_THE_REST;
         match self.diligent {
             true => records.min(bytes / self.client.mix.record_bytes as u64).max(1),
+            false if self.job == RETRYING => RETRYING_CLAIM,
             false => 1 + self.client.seed.below(MOST),
         }
     }
@@ -221,6 +230,12 @@ impl Worker {
     /// Acknowledges records, with their results if there are any, or gives them back. Returns whether the worker
     /// still has its claim.
     async fn step(&mut self, claim: u64, span: Span, records: Vec<RecordId>) -> bool {
+        if self.job == RETRYING && !self.diligent && records.len() > 1 {
+            let each =
+                (span.from.0..span.to.0).map(|at| Span { from: Offset(at), to: Offset(at + 1) });
+            let (done, back) = each.partition(|one| one.from.0.is_multiple_of(2));
+            return self.acknowledge(Ack { done, back, ..self.ack(claim) }).await;
+        }
         if self.job.shared && self.happens(8) {
             // Others may try the second half; without results, the first one is done.
             let half = if self.job.output.is_some() { 0 } else { (span.to.0 - span.from.0) / 2 };
@@ -294,7 +309,9 @@ impl Worker {
                 direct.claim(ask, *attempt, Duration::from_millis(LEASE_MS), *most as u32).await
             }
             Request::Acknowledge(ack) => {
-                let delay = Duration::from_millis(self.client.seed.below(200));
+                let is_retry = self.job == RETRYING && !ack.done.is_empty();
+                let least_ms = if is_retry { RETRYING_DELAY_MS } else { 0 };
+                let delay = Duration::from_millis(least_ms + self.client.seed.below(200));
                 direct.acknowledge(ack, delay).await
             }
             Request::Results(append) => {

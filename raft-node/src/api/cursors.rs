@@ -4,9 +4,9 @@ use bytes::Bytes;
 use quorate_proto::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgement, ClaimRequest, ClaimResponse,
     CommitCursorRequest, CommitCursorResponse, CursorClaim, CursorCommit, CursorHold, CursorInfo,
-    CursorMode, CursorPlace, DeleteCursorRequest, DeleteCursorResponse, DescribeCursorsRequest,
-    DescribeCursorsResponse, ErrorKind, HandedSpan, MissedSpan, OffsetSpan, SetCursorRequest,
-    SetCursorResponse, cursor_place::Place,
+    CursorJobs, CursorMode, CursorPlace, DeleteCursorRequest, DeleteCursorResponse,
+    DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan, MissedSpan, OffsetSpan,
+    SetCursorRequest, SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
     command::{
@@ -15,10 +15,11 @@ use quorate_state_machine::{
     },
     cursor::{
         Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start,
-        TRANSACTION_PREFIX,
+        TRANSACTION_PREFIX, is_consumer,
     },
     level::FormatLevel,
     limits::{MAX_ACKS, MAX_CURSOR_STATE_BYTES, MAX_WORKER_BYTES, check_page_size},
+    outcome::Accepted,
     read::CursorDescription,
     types::{GroupId, Incarnation, LogName, Offset},
 };
@@ -27,13 +28,16 @@ use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    levels, read, refill,
+    idle_claims, levels, read, refill,
 };
 use crate::observe::metrics::Name;
 
 /// Defaults of a claim.
 const LEASE_MS: u64 = 30_000;
 const MAX_RECORDS: u32 = 1000;
+
+/// How soon an idle worker asks again while others have records, because they may give some back.
+const IDLE_CHECK_MS: u64 = 1000;
 
 /// Longest lease and longest delay: a day. To pause for longer, stop the workers.
 const LONGEST_MS: u64 = 86_400_000;
@@ -109,6 +113,7 @@ fn ack(context: &Context, wire: Acknowledgement) -> Result<(GroupId, CursorId, A
         claim: wire.claim,
         done: spans("done", wire.done)?,
         back: spans("back", wire.back)?,
+        untried: wire.untried,
         release: wire.release,
         delay_ms: wire.delay_ms,
         lease_ms: wire.lease_ms,
@@ -132,6 +137,9 @@ pub(super) async fn acks(
     let acks = wire.into_iter().map(|wire| {
         if wire.untried_from.is_some() {
             return Err(ApiError::invalid("`untried_from` can't be combined with an append"));
+        }
+        if wire.untried {
+            return Err(ApiError::invalid("`untried` can't be combined with an append"));
         }
         let target =
             parts.iter().find(|part| !part.is_guard() && part.log.as_str() == wire.dead_letter_log);
@@ -186,8 +194,21 @@ pub(super) async fn claim(
         create,
     };
     let log = id.log.clone();
-    let command = ClaimRecords { id, ask };
-    let mut done = context.execute(group, caller.asks(command), deadline).await;
+    let command = caller.asks(ClaimRecords { id, ask });
+    let has_level = context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
+    let idle = match has_level && is_consumer(&request.cursor) {
+        true => idle_claims::answer(context, group, &command, deadline).await?,
+        false => None,
+    };
+    let mut done = match idle {
+        Some(outcome) => {
+            let Ok(Accepted::Claimed(incarnation, claimed)) = outcome.result.clone() else {
+                unreachable!("an accepted claim has the answer of a claim");
+            };
+            Ok((outcome, (incarnation, claimed)))
+        }
+        None => context.execute(group, command, deadline).await,
+    };
     if request.cursor.starts_with(TRANSACTION_PREFIX) {
         done = refill::review(context, group, &log, done);
     }
@@ -199,7 +220,12 @@ pub(super) async fn claim(
     context.metrics.add(Name::CursorClaims, counted, 1);
     let (outcome, (incarnation, claimed)) = done?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
-    let Claimed { claim, handed, holder, retry_ms, next, state, missed } = *claimed;
+    let Claimed { mode, claim, handed, holder, mut retry_ms, next, state, missed } = *claimed;
+    let is_idle = mode == Mode::Shared && claim.is_none();
+    let full = is_idle && next < outcome.next_offset;
+    if is_idle && has_level && holder.is_some() {
+        retry_ms = retry_ms.map(|ms| ms.min(IDLE_CHECK_MS));
+    }
     let handed = handed.into_iter().map(|handed| HandedSpan {
         from_offset: handed.span.from.0,
         to_offset: Some(handed.span.to.0).filter(|to| *to < u64::MAX),
@@ -210,7 +236,10 @@ pub(super) async fn claim(
         handed: handed.collect(),
         holder: holder.map(String::from).unwrap_or_default(),
         retry_after_ms: retry_ms,
-        next_offset: next.0,
+        // A worker waits for the record at this offset, so it must not exist yet.
+        next_offset: if full { outcome.next_offset.0 } else { next.0 },
+        full,
+        takes_untried: has_level,
         state,
         missed: missed.map(|missed| MissedSpan {
             from_offset: missed.span.from.0,
@@ -237,6 +266,9 @@ pub(super) async fn acknowledge(
     if dead_letter_log.is_some() && wire.done.is_empty() {
         return Err(ApiError::invalid("`dead_letter_log` needs records in `done`"));
     }
+    if dead_letter_log.is_some() && wire.untried {
+        return Err(ApiError::invalid("`untried` can't be combined with `dead_letter_log`"));
+    }
     let untried_from = wire.untried_from.map(Offset);
     let (group, id, mut ack) = ack(context, wire)?;
     if context.replicas.get(group)?.group().state().level() >= FormatLevel::SAFEGUARDS {
@@ -249,6 +281,9 @@ pub(super) async fn acknowledge(
         ));
     }
     needs_level(context, group).await?;
+    if ack.untried {
+        levels::needs(context, group, FormatLevel::SERVICE, "postponing a record").await?;
+    }
     let command = match untried_from.filter(|_| counts_precisely(context, group)) {
         Some(untried_from) => caller.asks(Release { id, claim, untried_from }),
         None => caller.asks(Acknowledge { id, ack }),
@@ -270,7 +305,7 @@ fn committed(cursor: &Cursor) -> Option<CursorCommit> {
 }
 
 fn info(found: CursorDescription) -> CursorInfo {
-    let CursorDescription { name, cursor, records, bytes, missed, oldest, now } = found;
+    let CursorDescription { name, cursor, records, jobs, bytes, missed, oldest, now } = found;
     let claims = cursor.claims.iter().map(|claim| CursorClaim {
         claim: claim.number,
         worker: claim.worker.to_string(),
@@ -285,6 +320,12 @@ fn info(found: CursorDescription) -> CursorInfo {
         mode: mode.into(),
         offset: cursor.position.0,
         behind_records: records,
+        jobs: Some(CursorJobs {
+            ready: jobs.ready,
+            running: jobs.running,
+            delayed: jobs.delayed,
+            full: jobs.is_full,
+        }),
         behind_bytes: bytes,
         oldest_ms: oldest.map(|oldest| oldest.0),
         claims: claims.collect(),

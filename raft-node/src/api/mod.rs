@@ -4,7 +4,7 @@
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
 //! - `cluster_check`, `entrance`, `append_limit`, `answers`, `context`: what every call passes through.
 //! - `submitted`: the wait for a command's outcome.
-//! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
+//! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `idle_claims`, `read`: the calls of clients; `copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `goals`, `levels`, `leadership`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
@@ -41,6 +41,7 @@ pub mod errors;
 pub mod forward;
 mod goals;
 pub mod health;
+mod idle_claims;
 mod intake;
 pub mod join;
 pub mod leadership;

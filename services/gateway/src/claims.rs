@@ -7,8 +7,8 @@ use std::{ops::Range, time::Duration};
 
 use axum::response::Response;
 use quorate_client::{
-    Acknowledgement, ClaimOptions, Claimed, Client, Consistency, DeadLetter, ErrorKind, Handed,
-    Missed, OnTrimmed, ProducerId, ReadBatch, TailEvent,
+    Acknowledgement, ClaimNotes, ClaimOptions, Claimed, Client, Consistency, DeadLetter, ErrorKind,
+    Handed, Missed, OnTrimmed, ProducerId, ReadBatch, TailEvent,
 };
 use quorate_kit::output::units;
 use serde::{Deserialize, Serialize};
@@ -139,12 +139,12 @@ async fn claim(
     let attempts = in_group.map_or(0, |dead| dead.attempts);
     let mut waited_at = None;
     loop {
-        let claimed = client.claim_limited(log, cursor, &options, attempts).await?;
+        let (claimed, notes) = client.claim_with_notes(log, cursor, &options, attempts).await?;
         // A cursor that is deleted during the wait must not come back.
         options.create = None;
         let found = fetch(client, log, cursor, &request, &claimed).await?;
         if found.has_news() || Instant::now() >= deadline {
-            return Ok(answer(&options, &claimed, &found));
+            return Ok(answer(&options, &claimed, notes, &found));
         }
         // The pause also keeps a claim without records within its lease.
         let pause = claimed.retry_after.unwrap_or(options.lease / 3);
@@ -161,7 +161,7 @@ async fn claim(
         tokio::select! {
             woken = time::timeout_at(until, woken) => waited_at = woken.ok().map(|()| next),
             // The sender lives as long as the gateway.
-            _ = stopping.wait_for(|stopping| *stopping) => return Ok(answer(&options, &claimed, &found)),
+            _ = stopping.wait_for(|stopping| *stopping) => return Ok(answer(&options, &claimed, notes, &found)),
         }
     }
 }
@@ -295,14 +295,15 @@ fn dead_letter(letter: &DeadLetter) -> Value {
     json!({ "offset": letter.offset, "log": letter.log, "attempts": letter.attempts, "error": letter.error })
 }
 
-fn answer(options: &ClaimOptions, claimed: &Claimed, found: &Found) -> Response {
-    answers::json(&document(options, claimed, found))
+fn answer(options: &ClaimOptions, claimed: &Claimed, notes: ClaimNotes, found: &Found) -> Response {
+    answers::json(&document(options, claimed, notes, found))
 }
 
 /// A claim with its records.
 pub fn document<'a>(
     options: &ClaimOptions,
     claimed: &Claimed,
+    notes: ClaimNotes,
     found: &'a Found,
 ) -> impl Serialize + use<'a> {
     #[derive(Serialize)]
@@ -325,6 +326,8 @@ pub fn document<'a>(
         "holder": claimed.holder,
         "retry_after_ms": claimed.retry_after.map(|time| time.as_millis() as u64),
         "next_offset": claimed.next_offset,
+        "full": notes.is_full,
+        "takes_untried": notes.takes_untried,
         "missed": missed.map(|Missed { offsets, records }| {
             json!({ "from_offset": offsets.start, "to_offset": offsets.end, "records": records })
         }),

@@ -106,6 +106,8 @@ pub struct Ack {
     #[serde(default)]
     back: Vec<Span>,
     #[serde(default)]
+    untried: bool,
+    #[serde(default)]
     release: bool,
     #[serde(default)]
     delay_ms: u64,
@@ -119,8 +121,11 @@ impl Ack {
     /// As a part of an atomic append.
     ///
     /// # Errors
-    /// It lacks its log or cursor, or has `untried_from`.
+    /// It lacks its log or cursor, or has `untried` or `untried_from`.
     pub fn with_append(mut self) -> Result<Acknowledgement, Problem> {
+        if self.untried {
+            return Err(Problem::invalid("untried can't be combined with an append"));
+        }
         match (self.log.take(), self.cursor.take(), self.untried_from) {
             (Some(log), Some(cursor), None) => self.of(log, cursor),
             (.., Some(_)) => Err(Problem::invalid("untried_from can't be combined with an append")),
@@ -154,8 +159,14 @@ impl Ack {
 /// The request is malformed, or the cluster refuses it.
 async fn acknowledge(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
     let ack: Ack = body::read(upload, "an acknowledgement").await?;
-    let untried_from = ack.untried_from;
+    let (untried, untried_from) = (ack.untried, ack.untried_from);
     let ack = ack.of(call.log.clone(), call.cursor.clone())?;
-    let offset = client.acknowledge_untried(&ack, untried_from).await?;
+    let offset = match (untried, untried_from) {
+        (false, _) => client.acknowledge_untried(&ack, untried_from).await?,
+        (true, None) => client.acknowledge_postponed(&ack).await?,
+        (true, Some(_)) => {
+            return Err(Problem::invalid("untried can't be combined with untried_from"));
+        }
+    };
     Ok(answers::json(&json!({ "cursor_offset": offset })))
 }

@@ -179,7 +179,8 @@ async fn claim(
         let share = &worker.share().await?;
         for index in &share.due {
             let log = worker.topic.log_name(*index);
-            let claimed = client.claim(&log, cursor, &worker.options).await?;
+            let (claimed, notes) =
+                client.claim_with_notes(&log, cursor, &worker.options, 0).await?;
             let found = match claims::fetch(client, &log, cursor, &request, &claimed).await {
                 // A dead-letter log that is unavailable must not stop the other partitions.
                 Err(problem) if problem.is_retryable() && share.due.last() != Some(index) => {
@@ -188,7 +189,7 @@ async fn claim(
                 found => found?,
             };
             if found.has_news() {
-                let page = claims::document(&worker.options, &claimed, &found);
+                let page = claims::document(&worker.options, &claimed, notes, &found);
                 return Ok(answers::json(&Answer { share, partition: *index, log, page }));
             }
         }

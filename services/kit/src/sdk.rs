@@ -1,14 +1,16 @@
 //! The client SDK, set up from the global options.
 
 mod errors;
+mod node;
 mod waiting;
 
 use std::time::Duration;
 
 pub use errors::advice_to_allow;
+pub use node::endpoint;
 pub use waiting::Explainer;
 
-use quorate_client::{AccessToken, Client, ClientBuilder, Endpoint, Error, Route, Waiting};
+use quorate_client::{AccessToken, Client, ClientBuilder, Error, Route, Waiting};
 
 use crate::{
     exit::Failure,
@@ -85,14 +87,6 @@ pub fn builder(global: &Global) -> ClientBuilder {
 /// The token would be sent in plaintext, or the file with the authority can't be used.
 pub fn token_client(global: &Global, token: &AccessToken) -> Result<Client, Error> {
     builder(&global.without_credentials()).token(token.secret()).build()
-}
-
-/// The address in `--node`.
-///
-/// # Errors
-/// It is invalid.
-pub fn endpoint(client: &Client, address: &str) -> Result<Endpoint, Failure> {
-    client.node_at(address).map_err(|e| Failure::usage(format!("--node: {}", e.message())))
 }
 
 /// An address without its scheme.

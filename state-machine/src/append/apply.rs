@@ -118,8 +118,8 @@ pub(crate) fn apply<V: View>(
             }
             cursors.push(or_refuse!(cursor::apply::acknowledge(session, id, ack, true)?));
         }
-        for (id, incarnation, cursor) in &cursors {
-            cursor::apply::store(session, *incarnation, id.name.as_str(), Some(cursor));
+        for (id, incarnation, cursor) in &mut cursors {
+            cursor::apply::store_worked(session, *incarnation, id.name.as_str(), cursor)?;
         }
     }
     bounds.appended(session, context.at.index);
@@ -332,7 +332,12 @@ fn conditions<V: View>(
         && !(session.has(FormatLevel::SAFEGUARDS)
             && table::append::only_removes_rows(session, log, part)?)
     {
-        return Ok(Some(Refused::LogFull { log: name(), limit }));
+        let mut oldest_job = None;
+        if log.trims_acknowledged() {
+            let acknowledged = cursor::holds::acknowledged_by_all(session, log, log.start_offset)?;
+            oldest_job = acknowledged.or(Some(log.start_offset)).filter(|at| *at < log.next_offset);
+        }
+        return Ok(Some(Refused::LogFull { log: name(), limit, oldest_job }));
     }
     if log.next_offset.0.checked_add(u64::from(h.count)).is_none() {
         return Ok(Some(Refused::Overflow { log: name(), what: "the next offset" }));

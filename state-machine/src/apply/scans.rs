@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow::Continue,
+    ops::ControlFlow::{Break, Continue},
 };
 
 use bytes::Bytes;
@@ -33,6 +33,27 @@ impl<V: View> Session<'_, V> {
             };
         }
         Ok(rows)
+    }
+
+    /// The first `limit` keys of such a range.
+    pub(crate) fn first_keys(
+        &self,
+        from: &Key,
+        to: &Key,
+        limit: usize,
+    ) -> Result<Vec<Key>, ViewError> {
+        let mut keys = Vec::new();
+        self.view.scan(from, to, &mut |key, _| {
+            if !self.rows.contains_key(key) {
+                keys.push(Key::from_slice(key));
+            }
+            if keys.len() < limit { Continue(()) } else { Break(()) }
+        })?;
+        let written = self.rows.range(from.clone()..to.clone()).filter(|(_, row)| row.is_some());
+        keys.extend(written.take(limit).map(|(key, _)| key.clone()));
+        keys.sort_unstable();
+        keys.truncate(limit);
+        Ok(keys)
     }
 
     /// The names of the group's logs with these prefixes, and any others that the batch has used.

@@ -14,7 +14,7 @@ use crate::{
     clock::Stamp,
     codec::owned,
     digest, history,
-    keys::{self, BATCH, BatchKey, CHUNK, CURSOR, EXPIRY, HOLD, Key, PRODUCER},
+    keys::{self, BATCH, BatchKey, CHUNK, CURSOR, EXPIRY, HOLD, Key, PRODUCER, RETRIES},
     level::FormatLevel,
     limits::{DIGEST_MARKS, MAX_MARKED_LOGS},
     lost::Placeholders,
@@ -71,7 +71,7 @@ pub(crate) struct Session<'v, V> {
 const FOLDED_BYTES: usize = 1024;
 
 /// The tables whose keys begin with an incarnation.
-const OF_INCARNATION: [u8; 6] = [BATCH, PRODUCER, CHUNK, EXPIRY, CURSOR, HOLD];
+const OF_INCARNATION: [u8; 7] = [BATCH, PRODUCER, CHUNK, EXPIRY, CURSOR, HOLD, RETRIES];
 
 impl<'v, V: View> Session<'v, V> {
     pub(crate) fn open(view: &'v V) -> Result<Self, ViewError> {
@@ -79,7 +79,12 @@ impl<'v, V: View> Session<'v, V> {
             Some(row) => GroupMeta::decode(&row).map_err(ViewError::group)?,
             None => GroupMeta::default(),
         };
-        Ok(Self {
+        Ok(Self::over(view, group))
+    }
+
+    /// A session for a caller that has read the group's row from `view`.
+    pub(crate) fn over(view: &'v V, group: GroupMeta) -> Self {
+        Self {
             view,
             group,
             wall: TimestampMs(0),
@@ -99,7 +104,7 @@ impl<'v, V: View> Session<'v, V> {
             writes: Writes::default(),
             folded: Vec::with_capacity(FOLDED_BYTES),
             changes: 0,
-        })
+        }
     }
 
     pub(crate) fn begin(&mut self, at: LogPoint) -> Result<(), ViewError> {

@@ -36,6 +36,8 @@ const COPY_KAFKA: u8 = 41;
 /// [`COPY_KAFKA`], with the additional limits after each table. Its records may have their own.
 /// The lineages follow the last log, if there are any.
 const COPY_EXPIRING: u8 = 55;
+/// [`COPY_EXPIRING`], with pages of retries among its cursors.
+const COPY_RETRIES: u8 = 74;
 
 /// Builds that know only the command's kind can't decode such a form, so no build may.
 pub(crate) const LATER_FORM: Malformed = Malformed("a form of a later level than its command");
@@ -190,9 +192,12 @@ pub(crate) fn has_commit(cursors: &[(CursorName, Cursor)]) -> bool {
     cursors.iter().any(|(_, cursor)| cursor.committed().is_some())
 }
 
+pub(crate) fn read_cursor_name(input: &mut Input<'_>) -> Result<CursorName, Malformed> {
+    CursorName::in_copy(input.text()?).map_err(|_| Malformed("no valid name of a cursor"))
+}
+
 pub(crate) fn read_cursor(input: &mut Input<'_>) -> Result<(CursorName, Cursor), Malformed> {
-    let name =
-        CursorName::new(input.text()?).map_err(|_| Malformed("no valid name of a cursor"))?;
+    let name = read_cursor_name(input)?;
     Ok((name, Cursor::from_copy(Cursor::decode(sized(input)?)?.copy())?))
 }
 
@@ -299,7 +304,9 @@ impl LogCopy {
 
     /// The lowest level that has all of its forms.
     fn level(&self) -> FormatLevel {
-        let own = if self.has_lineage() {
+        let own = if self.cursors.iter().any(|(name, _)| name.is_page()) {
+            FormatLevel::SERVICE
+        } else if self.has_lineage() {
             FormatLevel::SAFEGUARDS
         } else if self.attributes().is_some() || has_commit(&self.cursors) {
             FormatLevel::KAFKA
@@ -342,7 +349,7 @@ impl LogCopy {
         let (mut table, rows) =
             if kind == COPY { (None, Rows::default()) } else { Rows::read(entry, input)? };
         let attributes = if kind >= COPY_KAFKA { Versioned::read(input)? } else { None };
-        if let Some(limits) = table.as_mut().filter(|_| kind == COPY_EXPIRING) {
+        if let Some(limits) = table.as_mut().filter(|_| kind >= COPY_EXPIRING) {
             limits.read_additions(input)?;
         }
         if let Some(begin) = &mut begin {
@@ -350,6 +357,7 @@ impl LogCopy {
         }
         let this = Self { name, incarnation, begin, rows, batches, cursors, finish };
         let highest = match kind {
+            COPY_RETRIES => FormatLevel::SERVICE,
             COPY_EXPIRING => FormatLevel::SAFEGUARDS,
             COPY_KAFKA => FormatLevel::KAFKA,
             _ => FormatLevel::TABLES,
@@ -369,11 +377,13 @@ impl Replicated for CopyLogs {
         (COPY_TABLES, FormatLevel::TABLES),
         (COPY_KAFKA, FormatLevel::KAFKA),
         (COPY_EXPIRING, FormatLevel::SAFEGUARDS),
+        (COPY_RETRIES, FormatLevel::SERVICE),
     ];
 
     fn encode(&self, out: &mut impl Output) {
         let level = self.level();
         out.push(match level {
+            FormatLevel::SERVICE => COPY_RETRIES,
             FormatLevel::SAFEGUARDS => COPY_EXPIRING,
             FormatLevel::KAFKA => COPY_KAFKA,
             FormatLevel::TABLES => COPY_TABLES,
@@ -395,7 +405,7 @@ impl Replicated for CopyLogs {
 
     fn decode_in(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let mut logs = list(input, |input| LogCopy::decode(entry, kind, input))?;
-        if kind == COPY_EXPIRING && !input.0.is_empty() {
+        if kind >= COPY_EXPIRING && !input.0.is_empty() {
             logs.iter_mut().try_for_each(|log| log.read_lineage(input))?;
         }
         if logs.is_empty() { Err(Malformed("a copy of no logs")) } else { Ok(Self { logs }) }

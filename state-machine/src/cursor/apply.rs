@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Ack, AckRefused, Cursor, Mode, Scene, Start, Summary};
+use super::{Ack, AckRefused, Cursor, Mode, Scene, Span, Start, Summary, retries};
 use crate::{
     access::decided::Limits,
     apply::{Applied, Done, Session},
@@ -45,6 +45,18 @@ pub(crate) fn store<V: View>(
     session.fold_name(name);
     session.fold(row.as_deref().unwrap_or(&[0]));
     session.set_row(keys::cursor(CURSOR, of, name), row.map(Bytes::from));
+}
+
+/// Stores a cursor that a worker has changed. Its position may be lower afterwards, but not below the stored one.
+pub(crate) fn store_worked<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    name: &str,
+    cursor: &mut Cursor,
+) -> Result<(), ViewError> {
+    retries::page_out(session, of, name, cursor)?;
+    store(session, of, name, Some(cursor));
+    Ok(())
 }
 
 pub(super) fn summary<V: View>(
@@ -163,14 +175,15 @@ pub(crate) fn acknowledge<'a, V: View, T>(
     ack: &Ack,
     strict: bool,
 ) -> Result<Result<Acknowledged<'a>, Done<T>>, ViewError> {
-    settle(session, id, ack.claim, |cursor, scene| cursor.ack(ack, scene, strict))
+    settle(session, id, ack.claim, &ack.done, |cursor, scene| cursor.ack(ack, scene, strict))
 }
 
-/// Checks what the worker of `claim` reports.
+/// Checks what the worker of `claim` reports. `done` are the records that it acknowledges.
 pub(super) fn settle<'a, V: View, T>(
     session: &mut Session<'_, V>,
     id: &'a CursorId,
     claim: u64,
+    done: &[Span],
     change: impl FnOnce(&mut Cursor, Scene) -> Result<(), AckRefused>,
 ) -> Result<Result<Acknowledged<'a>, Done<T>>, ViewError> {
     let log = match super::mirror::find(session, id)? {
@@ -183,8 +196,18 @@ pub(super) fn settle<'a, V: View, T>(
         return refuse(Refused::CursorNotFound { log, cursor });
     };
     let (cursor_name, position) = (id.name.clone(), cursor.position);
-    match change(&mut cursor, scene(session, &log)) {
-        Ok(()) => { assert!(cursor.position >= position, "an acknowledgement never moves a cursor back"); Ok(Ok((id, log.incarnation, cursor))) }
+    cursor.pass_done();
+    let changed = if retries::is_waiting(session, log.incarnation, id.name.as_str(), &cursor, done)?
+    {
+        Err(AckRefused::Lost(None))
+    } else {
+        change(&mut cursor, scene(session, &log))
+    };
+    match changed {
+        Ok(()) => {
+            assert!(cursor.position >= position, "an acknowledgement never moves a cursor back");
+            Ok(Ok((id, log.incarnation, cursor)))
+        }
         Err(AckRefused::Lost(holder)) => refuse(Refused::ClaimLost {
             cursor: cursor_name,
             claim,
@@ -214,9 +237,9 @@ pub(super) fn settle<'a, V: View, T>(
 /// Stores the cursor that an accepted acknowledgement resulted in.
 pub(super) fn store_acknowledged<V: View>(
     session: &mut Session<'_, V>,
-    (id, incarnation, cursor): Acknowledged<'_>,
+    (id, incarnation, mut cursor): Acknowledged<'_>,
 ) -> Applied<Acknowledge> {
-    store(session, incarnation, id.name.as_str(), Some(&cursor));
+    store_worked(session, incarnation, id.name.as_str(), &mut cursor)?;
     retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
     Ok(Done::accepted(session.log(id.log.as_str())?, (incarnation, cursor.position)))
 }

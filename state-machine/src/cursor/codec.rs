@@ -104,6 +104,7 @@ pub(super) fn ack(input: &mut Input<'_>) -> Result<Ack, Malformed> {
         claim: input.u64()?,
         done: spans(input)?,
         back: spans(input)?,
+        untried: false,
         release: input.flag()?,
         delay_ms: input.u64()?,
         lease_ms: input.option()?,

@@ -9,7 +9,7 @@ use super::{
         store_acknowledged, summary, would_trim_unread, wrong_mode,
     },
     codec::{ack, id, mode, put_ack, put_id, put_start, start},
-    lock, mirror,
+    lock, mirror, retries,
 };
 use crate::{
     access::{
@@ -21,11 +21,12 @@ use crate::{
     command::{Kinds, Replicated, answer},
     keys::{self, HOLD},
     level::FormatLevel,
-    limits::MAX_WORKER_BYTES,
+    limits::{MAX_RETRY_PAGES, MAX_WORKER_BYTES},
     outcome::Refused,
     retention,
     types::{Incarnation, LogName, Offset},
-    view::View,
+    values::LogMeta,
+    view::{View, ViewError},
 };
 
 const CLAIM: u8 = 16;
@@ -37,6 +38,8 @@ const CLAIM_LIMITED: u8 = 21;
 const RELEASE: u8 = 22;
 /// [`ACK`], followed by the dead-letter log to which the worker has appended the records.
 const ACK_DEAD_LETTERS: u8 = 61;
+/// [`ACK`], whose records in `back` were not tried.
+const ACK_UNTRIED: u8 = 75;
 
 /// Identifies a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +109,7 @@ impl Replicated for ClaimRecords {
         let found = load(session, of, name)?;
         let exists = found.is_some();
         let refuse = |refused| Ok(Done::refused(Some(&log), refused));
-        let mut cursor = match (found, ask.create) {
+        let mut cursor = match (found.clone(), ask.create) {
             (Some(cursor), _) => cursor,
             (None, Some((mode, start))) => {
                 Cursor::new(mode, offset_of(&log, start), summary(session, of)?.first_claim)
@@ -136,22 +139,59 @@ impl Replicated for ClaimRecords {
         if !exists && let Err(refused) = count_new(session, &log, &id.log, limits)? {
             return refuse(refused);
         }
+        if !exists {
+            // An interrupted copy may have left pages without their cursor.
+            retries::remove(session, of, name)?;
+        }
         if lock::is_lock(session, id, &cursor) {
             lock::before_claim(session, of, &mut cursor)?;
         }
-        let mut claimed = cursor.claim(ask, scene(session, &log));
-        assert!(
-            claimed.claim.is_some() || claimed.handed.is_empty(),
-            "records are handed out only under a claim"
-        );
-        if session.has(FormatLevel::DELIVERIES) {
-            cursor.discount_idle_claims(&mut claimed, log.next_offset);
+        let mut claimed = hand_out(session, &log, id, &mut cursor, ask)?;
+        retries::page_out(session, of, name, &mut cursor)?;
+        let waiting = retries::load(session, of, name, &cursor)?;
+        if let Some(retries) = waiting.filter(|_| claimed.claim.is_none()) {
+            let due_in_ms = retries.totals.due_ms.saturating_sub(session.lease_time());
+            claimed.retry_ms = Some(claimed.retry_ms.map_or(due_in_ms, |ms| ms.min(due_in_ms)));
         }
-        mirror::mark(session, &log, name, true);
-        store(session, of, name, Some(&cursor));
-        retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
+        // A claim that changes nothing needs no entry (`Reader::without_effect`).
+        if !session.has(FormatLevel::SERVICE) || found.as_ref() != Some(&cursor) {
+            mirror::mark(session, &log, name, true);
+            store(session, of, name, Some(&cursor));
+            retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
+        }
         Ok(Done::accepted(Some(&log), (of, Box::new(claimed))))
     }
+}
+
+/// Claims records of a cursor, including due retries from its pages.
+fn hand_out<V: View>(
+    session: &mut Session<'_, V>,
+    log: &LogMeta,
+    id: &CursorId,
+    cursor: &mut Cursor,
+    ask: &Ask,
+) -> Result<Claimed, ViewError> {
+    let (of, name, mut scene) = (log.incarnation, id.name.as_str(), scene(session, log));
+    let pages = retries::before_claim(session, of, name, cursor, ask.max_records, scene)?;
+    if pages >= MAX_RETRY_PAGES {
+        scene.end = cursor.next().max(scene.start);
+    }
+    let abandoned_at = cursor.abandoned_at(scene.now).filter(|_| session.has(FormatLevel::SERVICE));
+    let mut claimed = cursor.claim(ask, scene);
+    assert!(
+        claimed.claim.is_some() || claimed.handed.is_empty(),
+        "records are handed out only under a claim"
+    );
+    // No worker has tried a record that doesn't exist yet, or that arrived after the last lease had expired.
+    let mut is_untried = cursor.position == log.next_offset;
+    if let Some(at) = abandoned_at.filter(|_| !is_untried && cursor.position >= log.start_offset) {
+        let appended = session.batch(id.log.as_str(), log, cursor.position)?.timestamp;
+        is_untried = session.now().0.saturating_sub(appended.0) < scene.now - at;
+    }
+    if is_untried && session.has(FormatLevel::DELIVERIES) {
+        cursor.discount_idle_claims(&mut claimed);
+    }
+    Ok(claimed)
 }
 
 /// Acknowledges claimed records, returns them, or renews the lease.
@@ -164,11 +204,21 @@ pub struct Acknowledge {
 answer!(Acknowledge => Acknowledged(incarnation: Incarnation, position: Offset));
 
 impl Replicated for Acknowledge {
-    const KINDS: Kinds =
-        &[(ACK, FormatLevel::CURSORS), (ACK_DEAD_LETTERS, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[
+        (ACK, FormatLevel::CURSORS),
+        (ACK_DEAD_LETTERS, FormatLevel::SAFEGUARDS),
+        (ACK_UNTRIED, FormatLevel::SERVICE),
+    ];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(if self.ack.dead_letter_log.is_some() { ACK_DEAD_LETTERS } else { ACK });
+        out.push(match (&self.ack.dead_letter_log, self.ack.untried) {
+            (None, false) => ACK,
+            (Some(_), false) => ACK_DEAD_LETTERS,
+            (None, true) => ACK_UNTRIED,
+            (Some(_), true) => {
+                unreachable!("the edge refuses untried records next to dead letters")
+            }
+        });
         put_id(out, &self.id);
         put_ack(out, &self.ack);
         if let Some(log) = &self.ack.dead_letter_log {
@@ -180,6 +230,7 @@ impl Replicated for Acknowledge {
         let id = id(input)?;
         let mut ack = ack(input)?;
         ack.dead_letter_log = (kind == ACK_DEAD_LETTERS).then(|| input.log_name()).transpose()?;
+        ack.untried = kind == ACK_UNTRIED;
         Ok(Self { id, ack })
     }
 
@@ -226,7 +277,7 @@ impl Replicated for Release {
         let release = |cursor: &mut Cursor, scene| {
             cursor.release_untried(self.claim, self.untried_from, scene)
         };
-        let acknowledged = or_refuse!(settle(session, &self.id, self.claim, release)?);
+        let acknowledged = or_refuse!(settle(session, &self.id, self.claim, &[], release)?);
         store_acknowledged(session, acknowledged)
     }
 }
@@ -311,6 +362,9 @@ impl Replicated for SetCursor {
         if let Err(refused) = count(session, &log, &id.log, (i64::from(!exists), holds), None)? {
             return refuse(refused);
         }
+        if to.is_some() || !exists {
+            retries::remove(session, of, name)?;
+        }
         let kept = cursor.hold.is_some().then(Bytes::new);
         session.set_row(keys::cursor(HOLD, of, name), kept);
         mirror::mark(session, &log, name, true);
@@ -368,6 +422,7 @@ impl Replicated for DeleteCursor {
             if lock::is_lock(session, id, cursor) {
                 lock::keep_lease(session, of, cursor.clone())?;
             }
+            retries::remove(session, of, name)?;
             session.set_row(keys::cursor(HOLD, of, name), None);
             mirror::mark(session, &log, name, false);
             store(session, of, name, None);

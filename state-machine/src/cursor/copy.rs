@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Commit, Cursor, Hold, Mode, Piece, Span, Status, Summary, apply};
+use super::{Commit, Cursor, Hold, Mode, Piece, Span, Status, Summary, apply, retries};
 use crate::{
     apply::Session,
     codec::Malformed,
@@ -108,7 +108,7 @@ impl Cursor {
 /// The row about the log's cursors after the copy.
 fn summary<V: View>(session: &Session<'_, V>, copy: &LogCopy) -> Result<Summary, ViewError> {
     let mut summary = apply::summary(session, copy.incarnation)?;
-    for (name, cursor) in &copy.cursors {
+    for (name, cursor) in copy.cursors.iter().filter(|(name, _)| !name.is_page()) {
         let old = apply::load(session, copy.incarnation, name.as_str())?;
         summary.cursors += u64::from(old.is_none());
         let held = old.is_some_and(|old| old.hold.is_some());
@@ -152,12 +152,16 @@ pub(crate) fn store<V: View>(
     }
     let (of, summary) = (copy.incarnation, summary(session, copy)?);
     session.set_row(keys::cursor(CURSOR, of, ""), Some(summary.encode().into()));
-    for (name, cursor) in &copy.cursors {
+    let (pages, cursors): (Vec<_>, Vec<_>) = copy.cursors.iter().partition(|it| it.0.is_page());
+    let pages = pages.into_iter().map(|(name, page)| (name, Some(page.clone())));
+    let mut changed = retries::copy::store(session, of, pages)?;
+    for (name, cursor) in cursors {
+        changed.insert(name.as_str());
         assert!(cursor.claims.is_empty(), "a copied cursor has no claims");
         let cursor = Cursor { next_claim: leap(cursor.next_claim), ..cursor.clone() };
         let kept = cursor.hold.is_some().then(Bytes::new);
         session.set_row(keys::cursor(HOLD, of, name.as_str()), kept);
         apply::store(session, of, name.as_str(), Some(&cursor));
     }
-    Ok(())
+    retries::copy::hold_back(session, of, changed)
 }

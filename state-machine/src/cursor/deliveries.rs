@@ -1,7 +1,7 @@
 //! A claim counts as a delivery from its start, because a worker that crashes can't report anything. The
 //! count is taken back when it is certain that a record was not tried.
 
-use super::{Ack, AckRefused, Claimed, Cursor, Mode, Offset, Scene, Status};
+use super::{Ack, AckRefused, Claimed, Cursor, Mode, Offset, Piece, Scene, Status};
 
 impl Cursor {
     /// Ends a claim whose worker has not tried the records from `from` on.
@@ -31,11 +31,32 @@ impl Cursor {
         self.ack(&Ack { claim, release: true, ..Ack::default() }, scene, false)
     }
 
-    /// No earlier worker of an ordered cursor has tried a record that does not exist yet.
-    pub(crate) fn discount_idle_claims(&mut self, claimed: &mut Claimed, end: Offset) {
-        if let (Mode::Ordered, [handed]) = (self.mode, &mut claimed.handed[..])
-            && self.position == end
-        {
+    /// Takes back the count of the records that a claim gives back untried.
+    pub(super) fn discount_untried(&mut self, claim: u64, ack: &Ack) {
+        let back = if ack.untried { ack.back.as_slice() } else { &[] };
+        if self.mode == Mode::Ordered {
+            // Only the record at the position is counted.
+            if back.iter().any(|span| span.from <= self.position) {
+                self.deliveries = self.deliveries.saturating_sub(1);
+            }
+            return;
+        }
+        let held: Vec<Piece> = back.iter().flat_map(|span| self.open_in(*span)).collect();
+        // Overlapping spans set the same count twice.
+        for piece in held.into_iter().filter(|piece| piece.status == Status::Held(claim)) {
+            self.overwrite(Piece { deliveries: piece.deliveries.saturating_sub(1), ..piece });
+        }
+    }
+
+    /// When the lease of an ordered cursor's worker has expired, if it has.
+    pub(super) fn abandoned_at(&self, now: u64) -> Option<u64> {
+        let expires_ms = self.claims.first().map(|claim| claim.expires_ms);
+        expires_ms.filter(|at| self.mode == Mode::Ordered && *at <= now)
+    }
+
+    /// Makes a claim of an ordered cursor the first delivery of its record, which no earlier worker can have tried.
+    pub(crate) fn discount_idle_claims(&mut self, claimed: &mut Claimed) {
+        if let (Mode::Ordered, [handed]) = (self.mode, &mut claimed.handed[..]) {
             (self.deliveries, handed.deliveries) = (1, 1);
         }
     }

@@ -35,6 +35,7 @@ pub enum Start {
 /// The answer to a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claimed {
+    pub mode: Mode,
     /// `None`: there is nothing for this worker now.
     pub claim: Option<u64>,
     /// What it has to do.
@@ -59,6 +60,8 @@ pub struct Ack {
     pub done: Vec<Span>,
     /// Given back: others may have it after the delay.
     pub back: Vec<Span>,
+    /// The claim does not count as a delivery of the records in `back`.
+    pub untried: bool,
     /// Gives back all that is left, and ends the claim.
     pub release: bool,
     /// Before what is given back is handed out again.

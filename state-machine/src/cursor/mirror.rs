@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Cursor, CursorName, Summary, apply};
+use super::{Cursor, CursorName, Summary, apply, retries};
 use crate::{
     apply::{Done, Session},
     archive::CURSOR_PREFIX,
@@ -132,7 +132,7 @@ pub(crate) fn rewind<V: View>(
         let new = Cursor::from_copy(copy).map_err(ViewError::damaged("the row of a cursor"))?;
         apply::store(session, of, &name, Some(&new));
     }
-    Ok(())
+    retries::copy::rewind(session, of, end)
 }
 
 /// Why the cursors of an update are refused, if they are. A copy has room for its source's cursors, its own, and a
@@ -157,7 +157,7 @@ pub(crate) fn check<V: View>(
         return Ok(Some(Refused::BadCopy { log, why: "a cursor has the claims of another" }));
     }
     let mut after = apply::summary(session, of)?;
-    for (name, cursor) in &update.cursors {
+    for (name, cursor) in update.cursors.iter().filter(|(name, _)| !name.is_page()) {
         let is_stored =
             |table| session.row(&keys::cursor(table, of, name.as_str())).map(|row| row.is_some());
         after.cursors += u64::from(!is_stored(CURSOR)?);
@@ -180,26 +180,44 @@ pub(crate) fn update<V: View>(
 ) -> Result<(), ViewError> {
     let before = apply::summary(session, of)?;
     let mut summary = before;
-    let mut gone: Vec<String> =
-        update.deleted_cursors.iter().map(|n| n.as_str().to_owned()).collect();
+    let (gone_pages, gone): (Vec<_>, Vec<_>) =
+        update.deleted_cursors.iter().partition(|name| name.is_page());
+    let mut gone: Vec<String> = gone.into_iter().map(|name| name.as_str().to_owned()).collect();
     if update.reset_cursors {
         gone.extend(rows(session, CURSOR, of)?.into_iter().map(|(name, _)| name));
+        retries::copy::remove_all(session, of, |session, name| is_local(session, of, name))?;
     }
     for name in gone {
         if !is_local(session, of, &name)? {
             replace(session, of, &name, None, &mut summary)?;
         }
     }
-    for (name, cursor) in &update.cursors {
+    let now = session.lease_time();
+    let with_leases = |name: &CursorName, cursor: &Cursor| {
         assert!(cursor.claims.is_empty(), "a copied cursor has no claims");
         let handover =
             &update.source.as_ref().expect("only a log that exists has cursors").handover;
-        let cursor = match handover.leases.get(name) {
-            Some(leases) => leases.added_to(cursor, handover.lease_clock_ms, session.lease_time()),
+        match handover.leases.get(name) {
+            Some(leases) => leases.added_to(cursor, handover.lease_clock_ms, now),
             None => cursor.clone(),
-        };
-        replace(session, of, name.as_str(), Some(cursor), &mut summary)?;
+        }
+    };
+    let (pages, cursors): (Vec<_>, Vec<_>) = update.cursors.iter().partition(|it| it.0.is_page());
+    // The source's cursor replaces a local one of the same name, so its first page does that too.
+    for name in pages.iter().filter_map(|(page, _)| retries::copy::owner(page)) {
+        if session.row(&keys::cursor(OWN_CURSOR, of, name))?.is_some() {
+            let local = apply::load(session, of, name)?;
+            replace(session, of, name, local, &mut summary)?;
+        }
     }
+    let pages = pages.into_iter().map(|(name, page)| (name, Some(with_leases(name, page))));
+    let pages = gone_pages.into_iter().map(|name| (name, None)).chain(pages);
+    let mut changed = retries::copy::store(session, of, pages)?;
+    for (name, cursor) in cursors {
+        replace(session, of, name.as_str(), Some(with_leases(name, cursor)), &mut summary)?;
+        changed.insert(name.as_str());
+    }
+    retries::copy::hold_back(session, of, changed)?;
     if next_claim > 1 {
         summary.first_claim = summary.first_claim.max(next_claim);
     }
@@ -224,6 +242,10 @@ fn replace<V: View>(
         new.next_claim = new.next_claim.max(old.next_claim);
         new.revoke_claims();
         session.set_row(keys::cursor(OWN_CURSOR, of, name), None);
+        retries::remove(session, of, name)?;
+    }
+    if new.is_none() {
+        retries::remove(session, of, name)?;
     }
     let holds =
         |cursor: &Option<Cursor>| cursor.as_ref().is_some_and(|cursor| cursor.hold.is_some());

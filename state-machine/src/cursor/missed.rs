@@ -69,7 +69,7 @@ impl Cursor {
         self.tidy();
     }
 
-    fn miss(&mut self, mut span: Span, mut records: u64) {
+    pub(super) fn miss(&mut self, mut span: Span, mut records: u64) {
         self.missed_records = self.missed_records.saturating_add(records);
         if let Some(earlier) = self.missed {
             span.from = span.from.min(earlier.span.from);

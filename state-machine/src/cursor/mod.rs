@@ -18,7 +18,9 @@
 //! - `messages`: what workers send, and the answers.
 //! - `missed`: records that are trimmed before they are acknowledged.
 //! - `pieces`: which claim holds which records of a shared cursor.
+//! - `retries`: waiting retries that are too many for the cursor's row.
 //! - `row`: the stored form.
+//! - `spans`: the status of any records, for the pages of retries.
 //! - `state`: a late copy of an acknowledgement does not put the state back.
 
 pub(crate) mod apply;
@@ -34,7 +36,9 @@ mod messages;
 pub(crate) mod mirror;
 mod missed;
 mod pieces;
+pub(crate) mod retries;
 mod row;
+mod spans;
 mod state;
 
 #[cfg(test)]
@@ -54,6 +58,7 @@ pub use self::{
     leases::Leases,
     messages::{Ack, AckRefused, Ask, Claimed, Start},
     missed::Missed,
+    retries::count::Jobs,
 };
 use crate::{
     level::FormatLevel,
@@ -294,6 +299,7 @@ impl Cursor {
             (Some(number), Mode::Shared) => self.held_by(number).collect(),
         };
         Claimed {
+            mode: self.mode,
             claim: number,
             handed,
             holder: match number {
@@ -372,6 +378,7 @@ impl Cursor {
         let ended = match self.mode {
             Mode::Ordered => {
                 self.advance(&ack.done, scene, strict)?;
+                self.discount_untried(number, ack);
                 let ended = ack.release || !ack.back.is_empty();
                 self.rests_until_ms = if ended { until } else { 0 };
                 ended
@@ -380,6 +387,7 @@ impl Cursor {
                 let again = if strict { Again::Refuse } else { Again::IfDone };
                 self.set_status(number, &ack.done, Status::Done, again)?;
                 let again = if exact && !strict { Again::Always } else { again };
+                self.discount_untried(number, ack);
                 self.set_status(number, &ack.back, Status::Back(until), again)?;
                 if ack.release {
                     self.release(number, until);

@@ -205,9 +205,6 @@ impl Cursor {
             }
             same
         });
-        if let Some(Piece { status: Status::Done, span, .. }) = self.pieces.first().copied() {
-            self.pieces.remove(0);
-            self.position = span.to;
-        }
+        self.pass_done();
     }
 }

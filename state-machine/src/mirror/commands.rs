@@ -12,7 +12,7 @@ use crate::{
     command::{CopiedBatch, Kinds, Replicated, answer},
     copy::commands::{
         LATER_FORM, has_commit, put_batches, put_cursors, put_retention, read_cursor,
-        read_retention,
+        read_cursor_name, read_retention,
     },
     cursor::{Cursor, CursorName},
     history::HistoryPoint,
@@ -35,7 +35,7 @@ const MIRROR_KAFKA: u8 = 43;
 /// Each source ends with its [`Handover`] and its lineage, each log with its [`Reshape`], and the
 /// command with its point in the source's history.
 const MIRROR_EXPIRING: u8 = 56;
-/// [`MIRROR_EXPIRING`], with the source's [`Aging`] after each log.
+/// [`MIRROR_EXPIRING`], with the source's [`Aging`] after each log. Its cursors may be pages of retries.
 const MIRROR_AGING: u8 = 68;
 
 /// Applies a source's changes to copies: all of them, or none.
@@ -150,7 +150,11 @@ impl LogUpdate {
 
     /// The lowest level that has all of its forms.
     fn level(&self) -> FormatLevel {
-        if self.source.as_ref().is_some_and(|source| source.aging != Aging::default()) {
+        let leased = self.source.iter().flat_map(|source| source.handover.leases.keys());
+        let copied = self.cursors.iter().map(|(name, _)| name);
+        let has_pages = copied.chain(&self.deleted_cursors).chain(leased).any(CursorName::is_page);
+        if has_pages || self.source.as_ref().is_some_and(|source| source.aging != Aging::default())
+        {
             return FormatLevel::SERVICE;
         }
         let has_additions = |source: &SourceLog| {
@@ -210,7 +214,7 @@ impl LogUpdate {
                 let (name, cursor) = read_cursor(input)?;
                 copied_number(cursor.next_claim()).map(|_| (name, cursor))
             })?,
-            deleted_cursors: list(input, link::name)?,
+            deleted_cursors: list(input, read_cursor_name)?,
             partial: input.flag()?,
             rows: Rows::default(),
             reshape: Reshape::default(),

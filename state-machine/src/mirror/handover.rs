@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     codec::{Input, Malformed, Output, list, put_sized, put_text, put_varint, sized},
+    copy::commands::read_cursor_name,
     cursor::{CursorName, Leases},
     producers::ProducerCopy,
 };
@@ -37,7 +38,7 @@ impl Handover {
         let archive_reads = input.flag()?;
         let lease_clock_ms = input.varint()?;
         let leases =
-            list(input, |input| Ok((super::link::name(input)?, Leases::decode(sized(input)?)?)))?;
+            list(input, |input| Ok((read_cursor_name(input)?, Leases::decode(sized(input)?)?)))?;
         let producers = list(input, ProducerCopy::read)?;
         Ok(Self { archive_reads, lease_clock_ms, leases: leases.into_iter().collect(), producers })
     }

@@ -38,6 +38,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("producers_ignore_skips", "a jump of the group's clock makes logs forget their producers"),
     ("hold_ignored", "a log trims records that a cursor holds"),
     ("ack_by_cursor", "whoever acknowledges is taken for the worker that has the claim"),
+    ("paged_retries_dropped", "retries that leave a cursor's row are listed in no page"),
     ("lease_lost_at_election", "all leases end when a leader is elected"),
     ("all_is_a_quorum", "an append that asks for all voters is acknowledged by a quorum"),
     ("founder_founds_again", "the node of `init` creates its cluster again on an empty disk"),

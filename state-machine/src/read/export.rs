@@ -12,9 +12,10 @@ use super::Reader;
 use crate::{
     Malformed,
     access::PrincipalName,
+    apply::Session,
     archive::{self, CURSOR_PREFIX, Report},
     clock::Inherited,
-    cursor::{Cursor, CursorCopy, CursorName, Leases, Summary},
+    cursor::{Cursor, CursorCopy, CursorName, Leases, Mode, Summary, retries},
     keys::{self, CURSOR},
     level::FormatLevel,
     outcome::LogDescription,
@@ -32,6 +33,8 @@ pub struct Exported {
     pub cursors: Vec<(CursorName, CursorCopy)>,
     /// What a mirror adds to those cursors.
     pub leases: BTreeMap<CursorName, Leases>,
+    /// The pages of those cursors' retries, each with a value that changes whenever it does.
+    pub pages: BTreeMap<CursorName, u64>,
     /// Above the number of every claim that the log has granted.
     pub next_claim: u64,
     /// What a mirror needs to continue the ages. `None`: it is not known.
@@ -96,6 +99,26 @@ impl<V: View> Reader<V> {
             added = add(key, row);
             if added.is_ok() { Continue(()) } else { Break(()) }
         })?;
-        added.map(|()| exported).map_err(ViewError::damaged("the row of a cursor"))
+        added.map_err(ViewError::damaged("the row of a cursor"))?;
+        let session = Session::over(&self.view, self.group.clone());
+        for (name, _) in exported.cursors.iter().filter(|(_, copy)| copy.mode == Mode::Shared) {
+            let pages = retries::copy::fingerprints(&session, log.incarnation, name.as_str())?;
+            exported.pages.extend(pages);
+        }
+        Ok(exported)
+    }
+
+    /// One of [`Exported::pages`], with its delays.
+    pub fn exported_page(
+        &self,
+        log: &LogDescription,
+        name: &CursorName,
+    ) -> Result<(CursorCopy, Option<Leases>), ViewError> {
+        let page = retries::copy::page(
+            &Session::over(&self.view, self.group.clone()),
+            log.incarnation,
+            name,
+        )?;
+        Ok((page.copy(), page.leases()))
     }
 }

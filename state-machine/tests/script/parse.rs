@@ -204,7 +204,7 @@ fn command(text: &str) -> Command {
     }
 }
 
-/// `CLAIM A..B back=A..B release delay=MS state=TEXT dead=LOG`
+/// `CLAIM A..B back=A..B untried release delay=MS state=TEXT dead=LOG`
 fn ack(words: &[&str]) -> Ack {
     let span = |text: &str| {
         let range = range(text);
@@ -215,6 +215,7 @@ fn ack(words: &[&str]) -> Ack {
         claim: number(words[0]),
         done: done.map(|word| span(word)).collect(),
         back: option(words, "back").map(span).into_iter().collect(),
+        untried: words.contains(&"untried"),
         release: words.contains(&"release"),
         delay_ms: option(words, "delay").map_or(0, number),
         lease_ms: option(words, "lease").map(number),

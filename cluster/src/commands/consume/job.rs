@@ -21,8 +21,15 @@ use super::{
 /// Between SIGTERM and SIGKILL.
 const KILL_AFTER: Duration = Duration::from_secs(3);
 
-/// How a job has ended. The text says why it has failed.
-pub(super) type Outcome = Result<(), String>;
+/// How a job has ended.
+pub(super) type Outcome = Result<(), Failed>;
+
+/// A job that has not succeeded.
+pub(super) struct Failed {
+    pub why: String,
+    /// If the command has exited.
+    pub code: Option<i32>,
+}
 
 /// Runs the command for a record, until it exits, `timeout` is over, or `stop` becomes true. After a failure, no
 /// process of its group is left to work next to the record's next attempt.
@@ -39,7 +46,7 @@ pub(super) async fn run(
     let program = &command[0];
     let mut child = match spawn(&command, &input)? {
         Ok(child) => child,
-        Err(why) => return Ok(Err(format!("{program} {why}"))),
+        Err(why) => return Ok(Err(Failed { why: format!("{program} {why}"), code: None })),
     };
     let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     let group = group.expect("a child that was not waited for has an id");
@@ -54,6 +61,7 @@ pub(super) async fn run(
         std::future::pending::<std::convert::Infallible>().await
     };
     let timeout = timeout.unwrap_or(Duration::MAX);
+    let mut code = None;
     let why = tokio::select! {
         never = feed => match never {},
         status = child.wait() => match status.map_err(|error| cannot_run(program, &error))? {
@@ -61,7 +69,10 @@ pub(super) async fn run(
                 watch(false);
                 return Ok(Ok(()));
             }
-            status => format!("ended with {status}"),
+            status => {
+                code = status.code();
+                format!("ended with {status}")
+            }
         },
         () = time::sleep(timeout) => {
             format!("timed out after {} (--command-timeout)", units::duration(timeout))
@@ -70,7 +81,7 @@ pub(super) async fn run(
     };
     terminate(&mut child, group).await;
     watch(false);
-    Ok(Err(format!("{program} {why}")))
+    Ok(Err(Failed { why: format!("{program} {why}"), code }))
 }
 
 fn cannot_run(program: &str, error: &std::io::Error) -> Failure {

@@ -71,6 +71,9 @@ pub async fn run(
         let what = "--shared keeps no order; a topic's workers share its partitions without it";
         return Err(Failure::usage(what));
     }
+    if args.reject_on.is_some() && args.reject_on == args.postpone_on {
+        return Err(Failure::usage("--reject-on and --postpone-on need different exit codes"));
+    }
     // Listens from here on, so that a signal during the first claim does not leave it behind.
     let mut signal = std::pin::pin!(interrupt());
     let mut consumer = tokio::select! {
@@ -163,8 +166,10 @@ async fn open(
             }
             None => output.remark("the cluster is available again"),
         });
+    consume = consume.retry_delay(args.retry_after);
     if args.shared {
-        consume = consume.shared();
+        let full = format!("the cursor is full: {}", super::cursors::FULL);
+        consume = consume.shared().on_full(move || output.remark(&full));
     }
     if let Some(size) = args.claim_size.filter(|_| args.command.is_empty()) {
         consume = consume.max_records(size);

@@ -27,6 +27,7 @@ pub(super) async fn open(
         .consume_topic(&args.log, &args.cursor)
         .worker(&args.worker.clone().unwrap_or_else(worker_name))
         .lease(args.lease)
+        .retry_delay(args.retry_after)
         .start_at(start)
         .on_topic_event(move |event| report(&topic, event, output))
         .on_outage(move |error| match error.map(|error| sdk::plain(error.message())) {

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_client::{Consumer, Delivery, ErrorKind, ReadRecords};
+use quorate_client::{Consumer, Delivery, ErrorKind, Jobs, ReadRecords};
 use quorate_kit::{
     exit::{Failure, interrupt},
     output::{Output, units},
@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     Scope,
-    job::{self, Outcome},
+    job::{self, Failed, Outcome},
     variables::Input,
     watchdog::Watchdog,
 };
@@ -42,6 +42,8 @@ const IDLE_AFTER: Duration = Duration::from_millis(500);
 struct Waiting {
     delivery: Delivery,
     records: Peekable<ReadRecords>,
+    /// Ends when the consumer has given the rest to other workers.
+    jobs: Jobs,
     /// The offsets of deletions, once they were needed.
     deletions: Option<Vec<u64>>,
 }
@@ -127,7 +129,8 @@ impl<'a> Worker<'a> {
                 delivery = super::next(self.consumer, self.output), if wants_records => {
                     let delivery = delivery?;
                     let records = delivery.batch.records().peekable();
-                    self.waiting = Some(Waiting { delivery, records, deletions: None });
+                    let jobs = delivery.jobs();
+                    self.waiting = Some(Waiting { delivery, records, jobs, deletions: None });
                 }
                 () = time::sleep(IDLE_AFTER), if wants_records && self.job_time.is_some() => {
                     self.job_time = None;
@@ -146,7 +149,7 @@ impl<'a> Worker<'a> {
 
     /// Starts the next waiting record, or disposes of those that must not start. False if nothing can be done now.
     async fn start(&mut self) -> Result<bool, Failure> {
-        let Some(Waiting { delivery, records, deletions }) = &mut self.waiting else {
+        let Some(Waiting { delivery, records, jobs, deletions }) = &mut self.waiting else {
             return Ok(false);
         };
         if records.peek().is_none() || !self.consumer.confirm(delivery).await {
@@ -171,6 +174,10 @@ impl<'a> Worker<'a> {
                 return Ok(false);
             }
             self.consumer.release(delivery, offset).await?;
+            self.waiting = None;
+            return Ok(true);
+        }
+        if jobs.next().is_none() {
             self.waiting = None;
             return Ok(true);
         }
@@ -214,18 +221,29 @@ impl<'a> Worker<'a> {
         // One slow job counts at once, fast ones gradually.
         let took = since.elapsed();
         self.job_time = Some(self.job_time.map_or(took, |time| took.max((time * 3 + took) / 4)));
-        let Err(why) = result? else {
+        let Err(Failed { why, code }) = result? else {
             self.consumer.done_with(&delivery, offset..offset + 1);
             self.left -= 1;
             return Ok(());
         };
         let location = self.location(&delivery, offset);
-        match self.consumer.fail(&delivery, offset, &why, self.args.retry_after).await {
+        let is = |option: Option<u8>| code.is_some() && option.map(i32::from) == code;
+        let delay = self.consumer.retry_delay(&delivery, offset);
+        let settled = if is(self.args.postpone_on) {
+            let postponed = self.consumer.postpone(&delivery, offset..offset + 1, delay);
+            postponed.map_err(|error| Failure::from(error).at("--postpone-on"))?;
+            Ok(None)
+        } else if is(self.args.reject_on) {
+            self.consumer.reject(&delivery, offset, &why).await
+        } else {
+            self.consumer.fail(&delivery, offset, &why, delay).await
+        };
+        match settled {
             // The consumer's callback has reported the move.
             Ok(Some(_)) => return Ok(()),
             Ok(None) if delivery.is_lost() => self.output.remark(&format!("{location}: {why}")),
             Ok(None) => {
-                let again = units::duration(self.args.retry_after);
+                let again = units::duration(delay);
                 self.output.remark(&format!("{location}: {why}; again in {again}"));
             }
             Err(error) if error.kind() == ErrorKind::ClaimLost => {
@@ -255,7 +273,7 @@ impl<'a> Worker<'a> {
                 _ = &mut hurry, if !*self.stop.borrow() => drop(self.stop.send_replace(true)),
                 Some(ended) = self.jobs.join_next_with_id() => match self.take(ended) {
                     (job, Ok(Ok(()))) => self.consumer.done_with(&job.delivery, job.offset..job.offset + 1),
-                    (job, Ok(Err(why)) | Err(Failure { what: why, .. })) => {
+                    (job, Ok(Err(Failed { why, .. })) | Err(Failure { what: why, .. })) => {
                         let location = self.location(&job.delivery, job.offset);
                         self.output.remark(&format!("{location}: {why}; it will be delivered again"));
                         unfinished.push(job);

@@ -18,14 +18,9 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Call this before the request is sent.
-    pub fn requested_now(length: Duration) -> Self {
-        Self { requested_at: now(), length }
-    }
-
-    /// Early, so that most of the lease is left to ride out an election.
-    pub fn renew_at(self) -> Duration {
-        self.requested_at + self.length / 10
+    /// `age` tells how long ago the request was sent. It is called last, so that a pause shortens the lease.
+    pub fn new(length: Duration, age: impl FnOnce() -> Duration) -> Self {
+        Self { requested_at: now().saturating_sub(age()), length }
     }
 
     pub fn terminate_at(self) -> Duration {

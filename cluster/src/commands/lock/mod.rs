@@ -2,8 +2,8 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `claim` | the lock in the cluster, and its fencing token |
-//! | `lease` | when to renew it, and when to stop the command |
+//! | `claim` | taking the SDK's lock |
+//! | `lease` | when to stop the command |
 //! | [`guard`] | the process that stops the command in time, whatever happens to this one |
 //! | `descendants` | all processes that the command has started |
 //! | `signals` | the signals that are passed on |
@@ -14,17 +14,18 @@ pub mod guard;
 mod lease;
 mod signals;
 
-use std::{io, pin::pin, time::Duration};
+use std::{io, time::Duration};
 
+use quorate_client::Lock;
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
-use tokio::sync::watch;
+use tokio::time;
 
 use self::{
-    claim::{Held, Lock},
     guard::{Ending, Guard, Order},
+    lease::Lease,
     signals::Signals,
 };
-use crate::args::LockArgs;
+use crate::{args::LockArgs, commands::consume::worker_name};
 
 /// After a failure, the cluster may be unreachable, and the lease frees the lock anyway.
 const BRIEF_RELEASE: Duration = Duration::from_secs(2);
@@ -36,28 +37,29 @@ const BRIEF_RELEASE: Duration = Duration::from_secs(2);
 pub async fn run(args: &LockArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let mut signals =
         Signals::catch().map_err(|why| Failure::refused(format!("can't catch signals: {why}")))?;
-    // The variable doesn't name the cluster, so the outer lock may be another one.
-    if std::env::var("QUORATE_LOCK_NAME").is_ok_and(|outer| outer == args.name) {
-        output.remark(&format!(
-            "warning: this command already runs under a lock named {:?}. Locks are not reentrant, \
-             so in the same cluster it waits for itself",
-            args.name
-        ));
-    }
-    let mut lock = Lock::new(sdk::client(global)?, args);
-    let held = tokio::select! {
+    let holder = args.worker.clone().unwrap_or_else(worker_name);
+    let mut request = sdk::client(global)?.lock(&args.name).lease(args.lease).holder(&holder);
+    let acquired = tokio::select! {
         biased;
         () = signals.stop_request() => Err(Failure::interrupted()),
-        held = lock.acquire(output) => held,
+        acquired = claim::acquire(&mut request, args, output) => acquired,
     };
-    let ended = match held {
-        Ok(held) => supervise(args, &held, &mut signals, output).await,
-        Err(failure) => Err(failure),
+    let mut lock = match acquired {
+        Ok(lock) => lock,
+        Err(failure) => {
+            // The first failure is the one to report.
+            let _cancelled = time::timeout(BRIEF_RELEASE, request.cancel()).await;
+            return Err(failure);
+        }
     };
-    let timeout = if ended.is_ok() { global.timeout() } else { BRIEF_RELEASE };
-    let released = lock.release(timeout).await;
-    let exit_code = ended?;
-    if let Err(error) = released {
+    let exit_code = match supervise(args, &mut lock, &mut signals, output).await {
+        Ok(exit_code) => exit_code,
+        Err(failure) => {
+            let _released = time::timeout(BRIEF_RELEASE, lock.release()).await;
+            return Err(failure);
+        }
+    };
+    if let Err(error) = lock.release().await {
         let why = Failure::from(error);
         output.note(&format!("warning: the lock may stay taken until its lease expires: {why}"));
     }
@@ -68,27 +70,28 @@ pub async fn run(args: &LockArgs, global: &Global, output: Output) -> Result<(),
     Ok(())
 }
 
-/// Renews the lease until all processes of the command have exited. Returns its exit code.
+/// Passes each new lease to the guard until all processes of the command have exited. Returns its exit code.
 async fn supervise(
     args: &LockArgs,
-    held: &Held,
+    lock: &mut Lock,
     signals: &mut Signals,
     output: Output,
 ) -> Result<i32, Failure> {
-    let mut guard = Guard::start(&args.name, held.token, held.lease, &args.command)
+    let lease = |lock: &Lock| Lease::new(args.lease, || lock.lease_age());
+    let mut guard = Guard::start(&args.name, lock.token(), lease(lock), &args.command)
         .map_err(|why| Failure::refused(format!("can't start {}: {why}", guard::NAME)))?;
-    let (renewed, mut renewals) = watch::channel(held.lease);
-    let mut renewing = pin!(held.renew_until_lost(&renewed));
     let mut loss = None;
     let ending = loop {
         let order = tokio::select! {
             biased;
             ending = guard.ended() => break ending,
-            Ok(()) = renewals.changed() => Order::Extend(*renewals.borrow()),
-            error = &mut renewing, if loss.is_none() => {
-                loss = Some(Failure::from(error).what);
-                Order::Stop
-            }
+            renewed = lock.renewed(), if loss.is_none() => match renewed {
+                Ok(()) => Order::Extend(lease(lock)),
+                Err(error) => {
+                    loss = Some(Failure::from(error).what);
+                    Order::Stop
+                }
+            },
             signal = signals.next_for_command() => Order::Signal(signal.as_raw()),
         };
         guard.send(&order).await;

@@ -41,7 +41,7 @@ const NAMED_KEYS: usize = 10;
 pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let keys = args.keys.iter().map(|key| args.key_form.bytes(key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    let (client, consistency) = open(&args.source, global)?;
+    let (client, consistency) = open(&args.source, global).await?;
     if args.history {
         return super::history::run(&client, args, &keys, &consistency, output).await;
     }
@@ -83,7 +83,7 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
     let key = |key: &Option<OsString>| key.as_ref().map(|key| args.key_form.bytes(key)).transpose();
     let (prefix, from, to) = (key(&args.prefix)?, key(&args.from)?, key(&args.to)?);
     let (prefix, from) = (prefix.unwrap_or_default(), from.unwrap_or_default());
-    let (client, consistency) = open(&args.source, global)?;
+    let (client, consistency) = open(&args.source, global).await?;
     let table = client.table(&args.log);
     let default = if output.is_json() { Show::Json } else { Show::Full };
     let mut writer = RecordWriter::stdout(args.format.unwrap_or(default))?;
@@ -119,10 +119,10 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
 }
 
 /// The client, and what its answers must include.
-fn open(source: &RowSource, global: &Global) -> Result<(Client, Consistency), Failure> {
+async fn open(source: &RowSource, global: &Global) -> Result<(Client, Consistency), Failure> {
     let mut client = sdk::client(global)?;
     if let Some(node) = &source.node {
-        client = client.pinned_to(&sdk::endpoint(&client, node)?);
+        client = client.pinned_to(&sdk::endpoint(&client, node).await?);
     }
     Ok((client, required(source.consistency, source.bookmark)))
 }

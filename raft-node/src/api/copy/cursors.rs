@@ -42,7 +42,7 @@ pub(super) fn to_wire((name, cursor): (CursorName, CursorCopy)) -> CursorState {
 }
 
 pub(super) fn from_wire(wire: CursorState) -> Result<(CursorName, Cursor), ApiError> {
-    let name = CursorName::new(&wire.name)?;
+    let name = CursorName::in_copy(&wire.name)?;
     let delivered = wire.delivered.iter().map(|span| Delivered {
         to: Offset(span.to_offset),
         acknowledged: span.acknowledged,

@@ -12,6 +12,7 @@ use quorate_proto::copy::v1::{
 use quorate_state_machine::{
     access::{AUDIT_LOG, Logs},
     change::Touched,
+    cursor::CursorName,
     digest,
     limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
     lineage::MAX_ANCESTORS,
@@ -373,7 +374,8 @@ impl Cut<'_> {
             let seal = u64::from(is_sealed && !cursor.leases.is_empty());
             (cursor.name.clone(), fingerprint(&cursor.encode_to_vec()) ^ seal)
         });
-        let prints: BTreeMap<_, _> = prints.collect();
+        let pages = exported.pages.iter().map(|(name, print)| (name.to_string(), *print));
+        let prints: BTreeMap<_, _> = prints.chain(pages).collect();
         let mut info = logs::info(self.known.group, &log);
         (info.producers, info.local_incarnation) = (0, 0);
         let lineage = info.lineage.clone();
@@ -437,7 +439,10 @@ impl Cut<'_> {
                 None if sent_cursors.is_some() => from..log.start_offset,
                 None => Offset(0)..log.start_offset.max(forked_at),
             };
-            self.queue(first, cursors, &prints, sent_cursors);
+            // A cursor's row must not arrive before the pages of its retries.
+            let mut changed = self.changed_pages(&log, &exported.pages, sent_cursors.as_ref())?;
+            changed.extend(cursors);
+            self.queue(first, changed, &prints, sent_cursors);
             self.queue_producers(&log, &unsent)?;
         }
         let after = KnownLog {
@@ -454,6 +459,25 @@ impl Cut<'_> {
         self.known.logs.insert(log.name, KnownState { log: after, cursors: Some(prints) });
         self.rest = rest;
         Ok(())
+    }
+
+    /// The pages of retries that the caller lacks, in the form of cursors.
+    fn changed_pages(
+        &self,
+        log: &LogDescription,
+        pages: &BTreeMap<CursorName, u64>,
+        sent: Option<&BTreeMap<String, u64>>,
+    ) -> Result<Vec<CursorState>, ViewError> {
+        let mut changed = Vec::new();
+        for (name, print) in pages {
+            if sent.and_then(|sent| sent.get(name.as_str())) != Some(print) {
+                let (page, leases) = self.view.exported_page(log, name)?;
+                let leases = leases.filter(|_| self.known.for_link);
+                let leases = leases.map(|leases| leases.encode().into()).unwrap_or_default();
+                changed.push(CursorState { leases, ..cursors::to_wire((name.clone(), page)) });
+            }
+        }
+        Ok(changed)
     }
 
     /// Queues the producers of the batches at `offsets`, which a mirror may never have seen.

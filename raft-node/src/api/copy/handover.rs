@@ -61,7 +61,7 @@ pub(super) fn of(update: &wire::LogUpdate, level: FormatLevel) -> Result<Handove
     handover.archive_reads = state.info.as_ref().is_some_and(|info| info.archive_reads);
     for cursor in update.cursors.iter().filter(|cursor| !cursor.leases.is_empty()) {
         let leases = Leases::decode(&cursor.leases).map_err(invalid)?;
-        handover.leases.insert(CursorName::new(&cursor.name)?, leases);
+        handover.leases.insert(CursorName::in_copy(&cursor.name)?, leases);
         handover.lease_clock_ms = state.lease_clock_ms;
     }
     for wire in &update.producers {

@@ -56,7 +56,7 @@ fn update(
     level: FormatLevel,
 ) -> Result<LogUpdate, ApiError> {
     let handover = handover::of(&wire, level)?;
-    let deleted = wire.deleted_cursors.iter().map(|name| CursorName::new(name));
+    let deleted = wire.deleted_cursors.iter().map(|name| CursorName::in_copy(name));
     let info = wire.state.as_ref().and_then(|state| state.info.as_ref());
     let may_pack = info.is_some_and(|info| info.table.is_none());
     Ok(LogUpdate {

@@ -99,7 +99,7 @@ fn span(offsets: std::ops::Range<u64>) -> Value {
 
 fn log_views<S: serde::Serializer>(logs: &[Log], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(logs.iter().map(|log| {
-        let cursors = log.cursors.iter().map(|c| json!({ "name": c.name, "offset": c.offset }));
+        let cursors = log.own_cursors().map(|c| json!({ "name": c.name, "offset": c.offset }));
         let gaps = log.gaps.iter().cloned().map(span);
         let mut view = json!({
             "name": log.name,

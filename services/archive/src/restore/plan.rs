@@ -88,6 +88,11 @@ pub(super) enum Stage {
 }
 
 impl Log {
+    /// Its cursors, without the pages of their retries.
+    pub fn own_cursors(&self) -> impl Iterator<Item = &CursorState> {
+        self.cursors.iter().filter(|cursor| !quorate_proto::cursors::is_retry_page(&cursor.name))
+    }
+
     /// A copy of all records in `info`, without a source yet.
     pub fn new(info: LogInfo) -> Self {
         Self {

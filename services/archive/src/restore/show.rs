@@ -44,7 +44,8 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
         facts.push(("archive", format!("{location}, chain {chain}, round {round}")));
         facts.push(("point", point(archived)));
     }
-    let cursors = counted(plan.logs.iter().map(|log| log.cursors.len() as u64).sum(), "cursor");
+    let cursors =
+        counted(plan.logs.iter().map(|log| log.own_cursors().count() as u64).sum(), "cursor");
     let logs = summary(plan.logs.len(), plan.records(), plan.bytes());
     facts.push(("restores", format!("{logs} and {cursors}")));
     let tables = plan
@@ -177,7 +178,7 @@ fn log_table(logs: &[&Log]) -> Table {
             log.offsets.end.into(),
             log.records().into(),
             units::bytes(log.bytes).into(),
-            log.cursors.len().into(),
+            log.own_cursors().count().into(),
             remarks(log),
         ]);
     }

@@ -19,6 +19,12 @@ pub fn document(cursor: &CursorInfo) -> Value {
         "mode": mode(cursor),
         "offset": cursor.offset,
         "behind_records": cursor.behind_records,
+        "jobs": cursor.jobs.map(|jobs| json!({
+            "ready": jobs.ready,
+            "running": jobs.running,
+            "delayed": jobs.delayed,
+            "full": jobs.full,
+        })),
         "behind_bytes": cursor.behind_bytes,
         "oldest_ms": cursor.oldest_ms,
         "missed_records": cursor.missed_records,

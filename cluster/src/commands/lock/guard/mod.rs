@@ -27,7 +27,7 @@ use tokio::{
 };
 
 pub use self::process::run;
-use super::{descendants, lease::Lease};
+use super::{claim, descendants, lease::Lease};
 
 /// The `argv[0]` that makes this program the guard.
 pub const NAME: &str = "quorate-lock-guard";
@@ -99,6 +99,7 @@ impl Guard {
         let mut command = Command::new("/proc/self/exe");
         command.arg0(NAME).arg(theirs.as_raw_fd().to_string()).arg(json_text(&lease, false));
         command.env("QUORATE_LOCK_NAME", lock).env("QUORATE_LOCK_TOKEN", token.to_string());
+        command.env(claim::HELD_LOCKS, claim::held_locks(lock, token));
         Ok(Self { process: command.args(words).spawn()?, channel, unrelated })
     }
 

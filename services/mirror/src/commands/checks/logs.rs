@@ -8,6 +8,7 @@ use quorate_kit::{
     findings::{Report, some_of},
     shell,
 };
+use quorate_proto::cursors::is_retry_page;
 use quorate_proto::{
     patterns::{self, Incomplete},
     topics::{self, Mark},
@@ -220,7 +221,9 @@ impl Checks<'_> {
                 continue;
             }
             let original = self.source.as_ref().and_then(|source| source.logs.get(name));
-            for cursor in copy.cursors.values().filter(|c| !c.name.starts_with(PROGRESS_PREFIX)) {
+            let is_consumer =
+                |name: &str| !name.starts_with(PROGRESS_PREFIX) && !is_retry_page(name);
+            for cursor in copy.cursors.values().filter(|cursor| is_consumer(&cursor.name)) {
                 let why = match original {
                     Some(log) if !log.cursors.contains_key(&cursor.name) => {
                         "exists only at the mirror"

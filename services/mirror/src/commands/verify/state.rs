@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate_client::{LogInfo, copy::CursorState};
+use quorate_proto::cursors::is_retry_page;
 use quorate_proto::v1::{Cleanup, CleanupPolicy, TableLimits};
 
 use super::{
@@ -52,7 +53,8 @@ pub(super) fn compare(views: [&Inventory; 3], has_caught_up: bool, found: &mut C
                     found.certain.push(difference("records", Some(end), what));
                 }
                 Some(_) => {
-                    found.cursors += before.cursors.len() as u64;
+                    found.cursors +=
+                        before.cursors.keys().filter(|name| !is_retry_page(name)).count() as u64;
                     compare_log([before, copy, after], &mut note);
                 }
             },
@@ -107,6 +109,10 @@ fn compare_log(logs: [&Log; 3], note: &mut dyn FnMut(&'static str, Option<u64>, 
     // Cursors that only the mirror has are its own.
     for (name, first) in &before.cursors {
         let Some(last) = after.cursors.get(name) else { continue };
+        // A page of retries may move in both directions, and be empty in between.
+        if is_retry_page(name) && first != last {
+            continue;
+        }
         let Some(copied) = copy.cursors.get(name) else {
             note("cursor", None, format!("the mirror lacks cursor {name:?}"));
             continue;
