@@ -14,6 +14,10 @@ type claim struct {
 	// Of the log. Numbers of claims begin again in a log that is created again.
 	incarnation uint64
 	ordered     bool
+	// As in [claimAnswer].
+	takesUntried bool
+	// From 0 to 1. Each different delay costs a request, so the records of a claim share their jitter.
+	jitter float64
 	// What is neither acknowledged nor given back, in order.
 	held []Offsets
 	// The caller has not tried the records from here on.
@@ -23,17 +27,37 @@ type claim struct {
 	back  []givenBack
 	state []byte
 	// What is being sent. It stays the same until it is answered, so that repeating it is harmless.
-	sending *Acknowledgement
+	sending *outgoing
 	renewed time.Time
 	// No more of its records are delivered, and acknowledging them has no effect. err is the reason, unless the caller
 	// gave the records back itself.
 	over bool
 	err  *Error
+	// The reason instead of err if a time limit has ended an ordered cursor's claim, which still has to send that.
+	timedOut *Error
+
+	// When the program got the first records. Zero if the keeper would never take any back.
+	firstDelivery time.Time
+	// The records below this offset have been read for deliveries.
+	reservedTo uint64
+	// The deliveries that may still have unsettled records.
+	handouts []*handout
+	// What the keeper has given back in place of the program, and how many of these records were not begun.
+	takenBack []Offsets
+	unused    int
 }
 
 type givenBack struct {
 	Offsets
 	delay time.Duration
+	// The claim does not count as a delivery of these records.
+	untried bool
+}
+
+// An acknowledgement, and whether the records that it gives back are untried.
+type outgoing struct {
+	Acknowledgement
+	untried bool
 }
 
 // The offset after everything, for claims without an end.
@@ -79,6 +103,13 @@ func (c *claim) holds(offset uint64) bool {
 	return slices.ContainsFunc(c.held, func(held Offsets) bool { return held.From <= offset && offset < held.To })
 }
 
+// Whether one of the spans has an offset in common with the other span.
+func overlaps(spans []Offsets, other Offsets) bool {
+	return slices.ContainsFunc(spans, func(span Offsets) bool {
+		return max(span.From, other.From) < min(span.To, other.To)
+	})
+}
+
 // Adds a span, which usually continues the last one.
 func join(spans []Offsets, span Offsets) []Offsets {
 	if last := len(spans) - 1; last >= 0 && spans[last].To == span.From {
@@ -89,17 +120,20 @@ func join(spans []Offsets, span Offsets) []Offsets {
 }
 
 // Builds the next acknowledgement from what the caller has reported.
-func (c *claim) take() *Acknowledgement {
-	next := &Acknowledgement{Claim: c.number, Incarnation: c.incarnation}
+func (c *claim) take() *outgoing {
+	next := &outgoing{Acknowledgement: Acknowledgement{Claim: c.number, Incarnation: c.incarnation}}
 	count := min(len(c.done), maxSpans)
 	next.Done, c.done = c.done[:count:count], c.done[count:]
 	if len(c.done) > 0 {
 		return next
 	}
 	next.State, c.state = c.state, nil
-	// Those with the same delay.
-	for len(c.back) > 0 && len(next.Back) < maxSpans && (len(next.Back) == 0 || next.Delay == c.back[0].delay) {
-		next.Back, next.Delay = append(next.Back, c.back[0].Offsets), c.back[0].delay
+	if len(c.back) > 0 {
+		next.Delay, next.untried = c.back[0].delay, c.back[0].untried
+	}
+	isAlike := func(back givenBack) bool { return back.delay == next.Delay && back.untried == next.untried }
+	for len(c.back) > 0 && len(next.Back) < maxSpans && isAlike(c.back[0]) {
+		next.Back = append(next.Back, c.back[0].Offsets)
 		c.back = c.back[1:]
 	}
 	return next

@@ -74,13 +74,22 @@ func (c *Client) Claim(ctx context.Context, log, cursor string, options ClaimOpt
 	if err != nil {
 		return Claimed{}, err
 	}
-	return claimed, nil
+	return claimed.Claimed, nil
+}
+
+// All that the answer to a claim says.
+type claimAnswer struct {
+	Claimed
+	// The worker gets nothing although there are new records, because the shared cursor is at one of its limits.
+	isFull bool
+	// The cluster can take records back without counting a delivery.
+	takesUntried bool
 }
 
 // maxDeliveries limits the deliveries of a record. 0: no limit.
 func (c *Client) claim(
 	ctx context.Context, log, cursor string, options ClaimOptions, maxDeliveries int,
-) (Claimed, *Error) {
+) (claimAnswer, *Error) {
 	if options.Attempt == [16]byte{} {
 		options.Attempt = NewProducerID()
 	}
@@ -101,7 +110,7 @@ func (c *Client) claim(
 	}
 	answer, at, err := perform(ctx, c, writeCall(log, true), c.claimAttempt(request))
 	if err != nil {
-		return Claimed{}, err
+		return claimAnswer{}, err
 	}
 	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	claimed := Claimed{
@@ -121,7 +130,7 @@ func (c *Client) claim(
 	if missed := answer.Missed; missed != nil {
 		claimed.Missed = &Missed{Offsets{missed.FromOffset, missed.ToOffset}, missed.Records}
 	}
-	return claimed, nil
+	return claimAnswer{claimed, answer.Full, answer.TakesUntried}, nil
 }
 
 // Acknowledgement says what a worker has done with its records.

@@ -60,6 +60,7 @@ type Consumer struct {
 	persistent  *Client
 	log, cursor string
 	options     ConsumeOptions
+	jobs        JobOptions
 	keeper      *keeper
 	deadLetters atomic.Uint64
 	// The number of the partition, if this consumer is part of a [TopicConsumer].
@@ -81,6 +82,8 @@ type Consumer struct {
 	asked bool
 	// The first claim was answered. Only that claim may create the cursor.
 	opened bool
+	// The program knows that the cursor is full, and no new records have been claimed since.
+	isFull bool
 	size   claimSize
 	// nil: something has to be claimed first.
 	work *work
@@ -118,6 +121,16 @@ type idleProducer struct {
 // [ErrInvalid] if the cursor has the other mode, and with [ErrUnsupported] while a node of the cluster runs an older
 // release. If [ConsumeOptions.DeadLetterLog] can't accept records, it fails before it creates or claims anything.
 func (c *Client) Consume(ctx context.Context, log, cursor string, options ConsumeOptions) (*Consumer, error) {
+	return c.ConsumeWith(ctx, log, cursor, options, JobOptions{})
+}
+
+// ConsumeWith is [Client.Consume] with settings for retries and time limits.
+func (c *Client) ConsumeWith(
+	ctx context.Context, log, cursor string, options ConsumeOptions, jobs JobOptions,
+) (*Consumer, error) {
+	if err := jobs.check(); err != nil {
+		return nil, err
+	}
 	if err := c.awaitWriter(ctx, log); err != nil {
 		return nil, err
 	}
@@ -131,7 +144,7 @@ func (c *Client) Consume(ctx context.Context, log, cursor string, options Consum
 			return nil, unusableDeadLetterLog(options.DeadLetterLog, err)
 		}
 	}
-	consumer := c.newConsumer(log, cursor, options)
+	consumer := c.newConsumer(log, cursor, options, jobs)
 	if _, err := consumer.claim(ctx, c); err != nil {
 		consumer.stop()
 		return nil, err
@@ -147,7 +160,7 @@ func (c *Client) Consume(ctx context.Context, log, cursor string, options Consum
 	return consumer, nil
 }
 
-func (c *Client) newConsumer(log, cursor string, options ConsumeOptions) *Consumer {
+func (c *Client) newConsumer(log, cursor string, options ConsumeOptions, jobs JobOptions) *Consumer {
 	root, stop := context.WithCancel(c.root)
 	persistent := &Client{core: c.core, route: c.route, outage: &outage{report: options.OnOutage}}
 	return &Consumer{
@@ -156,7 +169,8 @@ func (c *Client) newConsumer(log, cursor string, options ConsumeOptions) *Consum
 		log:        log,
 		cursor:     cursor,
 		options:    options,
-		keeper:     newKeeper(persistent, log, cursor, options.Lease),
+		jobs:       jobs,
+		keeper:     newKeeper(persistent, log, cursor, options.Lease, jobs),
 		root:       root,
 		stop:       stop,
 		ended:      make(chan struct{}),
@@ -245,6 +259,7 @@ func (c *Consumer) setState(state []byte) {
 // deleted. After other errors, you can call it again:
 //   - [ErrClaimLost] if others have taken over, because this worker was silent for longer than its lease. What was not
 //     acknowledged is delivered again, to them or to this worker. [Delivery.Err] tells which deliveries that concerns.
+//     An ordered cursor's claim is also lost when a record exceeds [JobOptions.Timeout].
 //   - [ErrLogNotFound] or [ErrLogRecreated] if the log was deleted
 //   - any error of a move to the dead-letter log. The next call tries to move the record again.
 //
@@ -260,7 +275,10 @@ func (c *Consumer) Next(ctx context.Context) (*Delivery, error) {
 		delivery, err := c.next(ctx)
 		switch {
 		case delivery != nil:
-			c.keeper.untriedFrom(delivery.claim, delivery.offsets().To)
+			// A topic's worker hands out the parts of this delivery later.
+			if c.partition == nil {
+				c.keeper.handOut(delivery)
+			}
 			if c.work.began.IsZero() {
 				c.work.began = time.Now()
 			}

@@ -360,7 +360,7 @@ func TestAcknowledgementsTravelTogether(t *testing.T) {
 
 func TestSlowWorkerKeepsItsRecords(t *testing.T) {
 	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
-		cluster.fill(4, 2)
+		cluster.fill(4, 4)
 		client := cluster.client()
 		for _, shared := range []bool{false, true} {
 			options := quorate.ConsumeOptions{Shared: shared, Lease: time.Second, MaxRecords: 4}

@@ -149,17 +149,61 @@ func (c *Client) Cursors(ctx context.Context, log string, consistency Consistenc
 func (c *Client) DescribeCursor(
 	ctx context.Context, log, cursor string, consistency Consistency,
 ) (CursorInfo, error) {
-	if cursor == "" {
-		return CursorInfo{}, newError(ErrInvalid, "a cursor has a name")
-	}
-	answer, err := c.describeCursors(ctx, log, cursor, "", consistency)
+	found, err := c.describeCursor(ctx, log, cursor, consistency)
 	if err != nil {
 		return CursorInfo{}, err
 	}
-	if len(answer.Cursors) != 1 {
-		return CursorInfo{}, newError(ErrCursorNotFound, "log %q has no cursor %q", log, cursor)
+	return cursorFromWire(found), nil
+}
+
+// CursorJobs counts a cursor's records by state. Of an ordered cursor, only the first unacknowledged record can be
+// running or delayed.
+type CursorJobs struct {
+	// Ready records can be claimed now.
+	Ready uint64
+	// Running records are with a worker whose lease has not expired.
+	Running uint64
+	// Delayed records were given back, with a delay that has not passed.
+	Delayed uint64
+	// Dead is [CursorInfo.DeadLetters].
+	Dead uint64
+	// Full: the cursor is at one of its limits, and hands out no new records.
+	Full bool
+
+	// Rules out unkeyed literals, so that fields can be added.
+	_ struct{}
+}
+
+// DescribeJobs returns how many of a cursor's records are in each state. It fails like [Client.DescribeCursor], and with
+// [ErrUnsupported] if the node runs a release before 0.10.0.
+func (c *Client) DescribeJobs(ctx context.Context, log, cursor string, consistency Consistency) (CursorJobs, error) {
+	found, err := c.describeCursor(ctx, log, cursor, consistency)
+	if err != nil {
+		return CursorJobs{}, err
 	}
-	return cursorFromWire(answer.Cursors[0]), nil
+	jobs := found.Jobs
+	if jobs == nil {
+		return CursorJobs{}, newError(ErrUnsupported, "the node does not count jobs; upgrade it to 0.10.0")
+	}
+	return CursorJobs{
+		Ready: jobs.Ready, Running: jobs.Running, Delayed: jobs.Delayed, Dead: found.DeadLetters, Full: jobs.Full,
+	}, nil
+}
+
+func (c *Client) describeCursor(
+	ctx context.Context, log, cursor string, consistency Consistency,
+) (*pb.CursorInfo, *Error) {
+	if cursor == "" {
+		return nil, newError(ErrInvalid, "a cursor has a name")
+	}
+	answer, err := c.describeCursors(ctx, log, cursor, "", consistency)
+	if err != nil {
+		return nil, err
+	}
+	if len(answer.Cursors) != 1 {
+		return nil, newError(ErrCursorNotFound, "log %q has no cursor %q", log, cursor)
+	}
+	return answer.Cursors[0], nil
 }
 
 func (c *Client) describeCursors(

@@ -40,39 +40,57 @@ type DeadLetter struct {
 // With an ordered cursor, giving a record back ends the claim, and moving one acknowledges all records before it. So
 // acknowledge the earlier records first.
 //
-// It fails like [Delivery.Append], and with [ErrInvalid] if the record is not in the delivery, or if it is already
-// acknowledged or given back.
+// A record that has exceeded [JobOptions.Timeout] was given back already, so the call does nothing.
+//
+// It fails like [Delivery.Append], and with [ErrInvalid] if the record is not in the delivery, if it is already
+// acknowledged or given back, or if it would have to wait longer than [MaxDelay].
 func (d *Delivery) Fail(ctx context.Context, offset uint64, cause error, delay time.Duration) (*DeadLetter, error) {
+	limit := d.consumer.options.MaxDeliveries
+	isLast := limit > 0 && d.Attempts(offset) >= limit
+	if err := checkDelay(delay); err != nil && !isLast {
+		return nil, err
+	}
+	return d.fail(ctx, offset, cause, delay, isLast)
+}
+
+func (d *Delivery) fail(
+	ctx context.Context, offset uint64, cause error, delay time.Duration, isLast bool,
+) (*DeadLetter, error) {
 	c, one := d.consumer, d.only(offset)
 	if one == nil {
 		return nil, newError(ErrInvalid, "the record at offset %d is not in this delivery", offset)
 	}
+	// Pinning first keeps the keeper from taking the record back during this call.
+	unpin, takenBack := c.keeper.pin(one)
+	if takenBack != nil {
+		one.leaveOut()
+		return nil, nil
+	}
+	defer unpin()
 	if !c.keeper.holds(d.claim, offset) {
 		if err := d.Err(); err != nil {
 			return nil, err
 		}
 		return nil, newError(ErrInvalid, "the record at offset %d is already acknowledged or given back", offset)
 	}
-	var moved *DeadLetter
-	if limit := c.options.MaxDeliveries; limit > 0 && one.Deliveries >= limit {
-		message := "it failed"
-		if cause != nil {
-			message = cause.Error()
-		}
-		var err *Error
-		if moved, err = one.move(ctx, one.Deliveries, message); err != nil {
-			if c.partition != nil {
-				// The partition would otherwise wait for this record. Its next claim tries to move it again.
-				one.GiveBack(delay)
-			}
-			return nil, err
-		}
-	} else {
+	if !isLast {
 		one.GiveBack(delay)
+		one.leaveOut()
+		return nil, nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	d.failed[offset] = true
+	message := "it failed"
+	if cause != nil {
+		message = cause.Error()
+	}
+	moved, err := one.move(ctx, one.Deliveries, message)
+	if err != nil {
+		if c.partition != nil {
+			// The partition would otherwise wait for this record, so it is delivered or moved under the next claim.
+			one.GiveBack(delay)
+		}
+		return nil, err
+	}
+	one.leaveOut()
 	return moved, nil
 }
 

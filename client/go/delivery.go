@@ -8,8 +8,8 @@ import (
 )
 
 // Delivery holds records to work on, from [Consumer.Next]. Iterate over them with [Delivery.All], and report the
-// outcome with [Delivery.Done], [Delivery.Append] or [Delivery.GiveBack]. [Delivery.Fail] reports one failed record,
-// and [Delivery.Part] splits the delivery.
+// outcome with [Delivery.Done], [Delivery.Append] or [Delivery.GiveBack]. [Delivery.Retry], [Delivery.Fail] and
+// [Delivery.Reject] report one failed record, and [Delivery.Part] splits the delivery.
 //
 // Different deliveries may be used from different goroutines, in any order. But with an ordered cursor, each
 // acknowledgement includes all records before it.
@@ -22,16 +22,26 @@ type Delivery struct {
 	consumer *Consumer
 	claim    *claim
 	state    []byte
-	// The offsets that Fail has moved or given back. All parts share the map, and the consumer's lock guards it.
+	// Shared by all parts. It may be nil.
+	handout *handout
+	// The offsets that have failed or were postponed. All parts share the map, and the consumer's lock guards it.
 	failed map[uint64]bool
 }
 
 // All returns the records with their indexes in Records. It stops before the next record once the claim is known to be
 // lost, for example because another worker took over, or the cursor was moved or deleted. [Delivery.Err] has the reason.
+//
+// On a shared cursor, the loop also ends once the claim has taken a second, and idle workers get the rest. That applies
+// only to a program that acknowledges each record within the loop, as a [Delivery.Part]. Records that have exceeded
+// [JobOptions.Timeout] are left out.
 func (d *Delivery) All() iter.Seq2[int, ReadRecord] {
 	return func(yield func(int, ReadRecord) bool) {
+		keeper := d.consumer.keeper
+		if keeper.beginLoop(d.handout) {
+			defer keeper.endLoop(d.handout)
+		}
 		for at, record := range d.Records {
-			if d.Err() != nil || !yield(at, record) {
+			if d.Err() != nil || keeper.beginRecord(d, record.Offset) && !yield(at, record) {
 				return
 			}
 		}
@@ -68,7 +78,7 @@ func (d *Delivery) only(offset uint64) *Delivery {
 		return nil
 	}
 	at := int(offset - all.From)
-	return d.Part(at, at+1)
+	return d.part(at, at+1)
 }
 
 // What an append acknowledges: the records that have not failed.
@@ -88,8 +98,25 @@ func (d *Delivery) succeeded() []Offsets {
 	return spans
 }
 
+// Leaves these records out of a later append's acknowledgement.
+func (d *Delivery) leaveOut() {
+	d.consumer.mu.Lock()
+	defer d.consumer.mu.Unlock()
+	for _, record := range d.Records {
+		d.failed[record.Offset] = true
+	}
+}
+
 // Part returns the records from number from (the first is 0) to before number to, as a delivery of their own.
 func (d *Delivery) Part(from, to int) *Delivery {
+	part := d.part(from, to)
+	if d.handout != nil {
+		d.consumer.keeper.beginBelow(d.handout, part.offsets().To)
+	}
+	return part
+}
+
+func (d *Delivery) part(from, to int) *Delivery {
 	part := *d
 	part.Records, part.state = d.Records[from:to:to], nil
 	if from > 0 && d.claim.ordered {
@@ -113,14 +140,17 @@ func (d *Delivery) Done() {
 	if d.state != nil {
 		d.consumer.setState(d.state)
 	}
+	d.consumer.keeper.acknowledging(d)
 	d.consumer.keeper.done(d.claim, d.offsets(), d.state)
 }
 
 // GiveBack returns the records, to be delivered again after a delay. With an ordered cursor, that ends the claim:
 // everything that is not acknowledged is delivered again, to the next worker that claims it.
+//
+// A delay above [MaxDelay] is shortened to that.
 func (d *Delivery) GiveBack(delay time.Duration) {
 	if len(d.Records) > 0 {
-		d.consumer.keeper.giveBack(d.claim, d.offsets(), delay)
+		d.consumer.keeper.giveBack(d.claim, givenBack{Offsets: d.offsets(), delay: min(delay, MaxDelay)})
 	}
 }
 
@@ -156,11 +186,18 @@ func (d *Delivery) Err() error {
 
 // Append appends results and acknowledges the delivery in one atomic step: exactly once. If others have taken over,
 // nothing is appended. All logs must be in one group; see [Client.AppendMulti]. The parts must have no producer, because
-// the consumer has its own. Records that were passed to [Delivery.Fail] are not acknowledged.
+// the consumer has its own. Records that have failed ([Delivery.Fail]) or were postponed are not acknowledged.
 //
-// It fails with [ErrClaimLost] if others have taken over. After an error with EffectUnknown, call it again: it fails
-// with [ErrAlreadyAcknowledged] or [ErrClaimLost] if the first call took effect.
+// It fails with [ErrClaimLost] if others have taken over, or if one of the records has exceeded its time limit or was
+// left out by [Delivery.All]. After an error with EffectUnknown, call it again: it fails with [ErrAlreadyAcknowledged]
+// or [ErrClaimLost] if the first call took effect.
 func (d *Delivery) Append(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
+	d.consumer.keeper.acknowledging(d)
+	unpin, err := d.consumer.keeper.pin(d)
+	if err != nil {
+		return nil, err
+	}
+	defer unpin()
 	appended, err := d.append(ctx, parts, "")
 	if err != nil {
 		return nil, err

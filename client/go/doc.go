@@ -24,7 +24,11 @@
 //
 // [Client.Consume] remembers under the name of a cursor which records are done, so that a program that stops, or
 // another one, continues from there. Workers can share the records, and [Delivery.Append] appends their results exactly
-// once.
+// once. A failed record can be retried with backoff ([Delivery.Retry]), or made a dead letter ([Delivery.Reject]).
+//
+// # Locks
+//
+// [Client.Lock] waits for a named lock and keeps it, with a fencing token and a context that ends if the lock is lost.
 //
 // # Topics
 //
@@ -78,6 +82,10 @@
 //	claimsize, outage        how many records it claims; how it reports outages
 //	delivery, deadletter     acknowledging records; records that keep failing
 //	keeper, claim            acknowledges and renews leases in the background; what it knows about one claim
+//	jobs, retrydelay         retrying, rejecting and postponing records; how long a failed one waits
+//	handout, slow            which records the program has begun; taking back those that wait or take too long
+//	lock, lockrequest        a lock that is held; taking it
+//	lockrenewal              keeps its lease, and decides when it is lost
 //	topic, topiccreate       a topic's stored form, and finding its partitions; creating one
 //	topicproducer            appending by key; partitioner maps keys to partitions
 //	topicconsumer, partition a worker on a topic; how it takes, serves and hands over one partition

@@ -301,6 +301,10 @@ func incomplete(what string, to endpoint) *Error {
 	return err.withEffect(EffectUnknown).at(to)
 }
 
+func isLogGone(err error) bool {
+	return errors.Is(err, ErrLogNotFound) || errors.Is(err, ErrLogRecreated)
+}
+
 func milliseconds(ms uint64) time.Duration {
 	const longest = uint64(1<<63-1) / uint64(time.Millisecond)
 	return time.Duration(min(ms, longest)) * time.Millisecond

@@ -1,6 +1,9 @@
 package quorate
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Meaning shows tests what the client knows about a kind.
 func Meaning(kind Kind) (name string, retryable bool, effect Effect) {
@@ -20,6 +23,11 @@ func (c *Client) SharingProducers(ctx context.Context, log string, groups []uint
 		producers = append(producers, producer)
 	}
 	return producers, nil
+}
+
+// After is the delay after so many attempts, with a jitter from 0 to 1.
+func (r RetryDelay) After(attempts int, jitter float64) time.Duration {
+	return r.after(attempts, jitter)
 }
 
 // AppendStreams counts the open append streams.

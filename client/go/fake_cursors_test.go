@@ -90,7 +90,11 @@ func (s *fakeState) claim(request *pb.ClaimRequest) (*pb.ClaimResponse, *pb.Erro
 	}
 	answer := &pb.ClaimResponse{
 		State: cursor.state, Missed: cursor.missed, Incarnation: log.incarnation, Position: s.position(),
-		Stamp: s.stamp(log),
+		Stamp: s.stamp(log), TakesUntried: !s.isOld,
+	}
+	if s.isFull {
+		answer.Full, answer.NextOffset = true, log.next
+		return answer, nil
 	}
 	now, lease := time.Now(), time.Duration(request.LeaseMs)*time.Millisecond
 	number := uint64(0)
@@ -206,9 +210,13 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 	if log != nil && request.Incarnation != nil && *request.Incarnation != log.incarnation {
 		refused = refusal(pb.ErrorKind_ERROR_KIND_LOG_RECREATED)
 	}
+	if request.DelayMs > 86_400_000 {
+		refused = refusal(pb.ErrorKind_ERROR_KIND_INVALID)
+	}
 	if refused != nil {
 		return 0, refused
 	}
+	untried := request.Untried && !s.isOld
 	done := func(offset uint64) bool {
 		return offset < cursor.position || cursor.handed[offset] != nil && cursor.handed[offset].done
 	}
@@ -260,6 +268,9 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 				cursor.position, cursor.deliveries = span.ToOffset, 1
 			}
 		}
+		if untried && request.Back[0].FromOffset <= cursor.position {
+			cursor.deliveries--
+		}
 		if request.Release || len(request.Back) > 0 {
 			delete(cursor.claims, request.Claim)
 			cursor.rests = rests
@@ -276,6 +287,9 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 		}
 	}
 	each(request.Done, func(handed *fakeHanded) { handed.done = true })
+	if untried {
+		each(request.Back, func(handed *fakeHanded) { handed.deliveries-- })
+	}
 	each(request.Back, func(handed *fakeHanded) { handed.claim, handed.rests = 0, rests })
 	if request.Release {
 		for _, offset := range cursor.of(request.Claim) {
@@ -348,10 +362,19 @@ func (s *fakeState) describe(log *fakeLog, name string) *pb.CursorInfo {
 		Name: name, Mode: mode, Offset: cursor.position, BehindRecords: log.next - cursor.position, State: cursor.state,
 		DeadLetters: cursor.deadLetters, DeadLetterLog: cursor.deadLetterLog,
 	}
+	jobs := &pb.CursorJobs{Full: s.isFull}
 	for _, handed := range cursor.handed {
-		if handed.done {
+		switch {
+		case handed.done:
 			info.BehindRecords--
+		case handed.claim != 0:
+			jobs.Running++
+		case handed.rests.After(time.Now()):
+			jobs.Delayed++
 		}
+	}
+	if jobs.Ready = info.BehindRecords - jobs.Running - jobs.Delayed; !s.isOld {
+		info.Jobs = jobs
 	}
 	for _, number := range slices.Sorted(maps.Keys(cursor.claims)) {
 		claim := cursor.claims[number]

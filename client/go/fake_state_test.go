@@ -90,6 +90,10 @@ type fakeState struct {
 	incarnations uint64
 	// Repetitions that were recognised.
 	duplicates int
+	// The nodes are those of 0.9.0: they neither take untried records nor count jobs.
+	isOld bool
+	// Shared cursors hand out nothing.
+	isFull bool
 }
 
 func (s *fakeState) stamp(log *fakeLog) *pb.Stamp {

@@ -3,6 +3,7 @@ package quorate
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ type keeper struct {
 	client      *Client
 	log, cursor string
 	lease       time.Duration
+	jobs        JobOptions
 	// Held while sending: one acknowledgement at a time, so that none overtakes another.
 	sending chan struct{}
 	// Tells run that there is something to send.
@@ -32,19 +34,26 @@ type keeper struct {
 	deleted *Error
 	// Wakes the caller that waits for records.
 	interrupt context.CancelFunc
+	// The next check for slow work. nil: there is nothing to check.
+	nextCheck *time.Timer
+	// The program acknowledges single records within its loop over a delivery.
+	isOneByOne bool
 }
 
-func newKeeper(client *Client, log, cursor string, lease time.Duration) *keeper {
+func newKeeper(client *Client, log, cursor string, lease time.Duration, jobs JobOptions) *keeper {
 	return &keeper{
-		client: client, log: log, cursor: cursor, lease: lease,
+		client: client, log: log, cursor: cursor, lease: lease, jobs: jobs,
 		sending: make(chan struct{}, 1), wake: make(chan struct{}, 1), settling: make(chan struct{}, 1),
 		interrupt: func() {},
 	}
 }
 
 // Remembers a new claim.
-func (k *keeper) begin(claimed Claimed) *claim {
-	claim := &claim{number: claimed.Claim, incarnation: claimed.Incarnation, renewed: time.Now()}
+func (k *keeper) begin(claimed claimAnswer) *claim {
+	claim := &claim{
+		number: claimed.Claim, incarnation: claimed.Incarnation, takesUntried: claimed.takesUntried,
+		jitter: rand.Float64(), renewed: time.Now(),
+	}
 	for _, handed := range claimed.Handed {
 		span := Offsets{handed.From, handed.To}
 		if span.To == 0 {
@@ -83,30 +92,36 @@ func (k *keeper) done(claim *claim, span Offsets, state []byte) {
 	k.wakeUp()
 }
 
-func (k *keeper) giveBack(claim *claim, span Offsets, delay time.Duration) {
+func (k *keeper) giveBack(claim *claim, back givenBack) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.putBack(claim, back)
+}
+
+// Gives records back, and returns those that the claim has lost by that. With the lock held.
+func (k *keeper) putBack(claim *claim, back givenBack) []Offsets {
 	if claim.over {
-		return
+		return nil
 	}
+	defer k.wakeUp()
 	if claim.ordered {
 		// That ends the claim, so the next worker begins with the first record that is not acknowledged.
-		claim.back = append(claim.back, givenBack{span, delay})
-		claim.held, claim.over = nil, true
+		claim.back, claim.over = append(claim.back, back), true
 		k.interrupt()
-	} else {
-		for _, taken := range claim.settle(span) {
-			claim.back = append(claim.back, givenBack{taken, delay})
-		}
+		return claim.cut(Offsets{0, endless})
 	}
-	k.wakeUp()
+	taken := claim.cut(back.Offsets)
+	for _, span := range taken {
+		claim.back = append(claim.back, givenBack{span, back.delay, back.untried})
+	}
+	return taken
 }
 
 // These records were trimmed before they were read. An ordered cursor counts what acknowledgements leave out. A shared
 // one gets them back, and names them in the next claim.
 func (k *keeper) gone(claim *claim, span Offsets) {
 	if !claim.ordered {
-		k.giveBack(claim, span, 0)
+		k.giveBack(claim, givenBack{Offsets: span})
 		return
 	}
 	k.mu.Lock()
@@ -196,7 +211,7 @@ func (k *keeper) reason(claim *claim) *Error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if claim.over && claim.err == nil {
-		return newError(ErrClaimLost, "these records were given back")
+		return cmp.Or(claim.timedOut, newError(ErrClaimLost, "these records were given back"))
 	}
 	return claim.err
 }
@@ -208,7 +223,7 @@ func (k *keeper) holds(claim *claim, offset uint64) bool {
 }
 
 // The next acknowledgement to send, if any.
-func (k *keeper) next() (*claim, Acknowledgement) {
+func (k *keeper) next() (*claim, outgoing) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, claim := range k.claims {
@@ -221,7 +236,7 @@ func (k *keeper) next() (*claim, Acknowledgement) {
 			return claim, *claim.sending
 		}
 	}
-	return nil, Acknowledgement{}
+	return nil, outgoing{}
 }
 
 // Sends all pending acknowledgements.
@@ -237,7 +252,9 @@ func (k *keeper) flush(ctx context.Context) *Error {
 		if claim == nil {
 			return nil
 		}
-		_, err := k.client.acknowledge(ctx, next.toWire())
+		wire := next.toWire()
+		wire.Untried = next.untried
+		_, err := k.client.acknowledge(ctx, wire)
 		switch {
 		case err == nil:
 			k.sent(claim)
@@ -315,6 +332,9 @@ func (k *keeper) release(ctx context.Context) *Error {
 	k.mu.Lock()
 	left := k.claims
 	k.claims = nil
+	if k.nextCheck != nil {
+		k.nextCheck.Stop()
+	}
 	for _, claim := range left {
 		claim.over, claim.err = true, consumerClosed()
 	}

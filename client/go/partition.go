@@ -71,7 +71,7 @@ func (p *partitionWorker) prepare(ctx context.Context) bool {
 
 // Passes an error to the program, unless the partition's log is gone. In that case it waits for a restore.
 func (p *partitionWorker) failed(ctx context.Context, err error) {
-	if errors.Is(err, ErrLogNotFound) || errors.Is(err, ErrLogRecreated) {
+	if isLogGone(err) {
 		p.prepare(ctx)
 	} else {
 		p.offer(ctx, offer{err: err})
@@ -136,7 +136,7 @@ func (p *partitionWorker) work(assigned context.Context) {
 	options.OnOutage = p.outageReporter()
 	options.OnDeadLetter = oneAtATime(&p.reporting, options.OnDeadLetter)
 	options.OnMissed = oneAtATime(&p.reporting, options.OnMissed)
-	consumer := p.client.newConsumer(p.topic.logName(p.index), p.cursor, options)
+	consumer := p.client.newConsumer(p.topic.logName(p.index), p.cursor, options, p.jobs)
 	consumer.opened = true
 	consumer.partition = &p.index
 	consumer.turns = p.turns

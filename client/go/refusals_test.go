@@ -20,6 +20,8 @@ var sameOnAllNodes = map[string]func(*testing.T, *quorate.Client){
 	"dead-letter logs":  checkDeadLetterLogs,
 	"deleted cursors":   checkDeletedCursors,
 	"queues":            checkQueues,
+	"jobs":              checkJobs,
+	"locks":             checkLocks,
 	"producer receipts": checkProducerReceipts,
 }
 
@@ -38,6 +40,7 @@ func TestRealNodes(t *testing.T) {
 	for name, same := range sameOnAllNodes {
 		t.Run(name, func(t *testing.T) { same(t, client) })
 	}
+	t.Run("locks exclude the command line", func(t *testing.T) { checkLockCommand(t, cluster, client) })
 	t.Run("results are appended once while a leader dies", func(t *testing.T) { checkCopies(t, cluster, client) })
 	t.Run("a worker waits until the nodes are back", func(t *testing.T) { checkOutage(t, cluster) })
 	// The last one: a node is missing after it.

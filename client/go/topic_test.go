@@ -47,6 +47,7 @@ func TestTopicsOnRealNodes(t *testing.T) {
 		"a-lost-partition-is-reported-and-stops-no-other": checkLostPartition,
 		"workers-rebalance-and-keep-each-key-in-order":    checkRebalancing,
 		"dead-letters-of-all-groups-reach-one-log":        checkTopicDeadLetters,
+		"a-job-that-takes-too-long-comes-again":           checkTopicTimeLimit,
 		"added-partitions-lose-no-record":                 checkGrowth,
 		"a-last-attempt-risks-no-other-partition":         checkLastAttempts,
 	} {
@@ -114,6 +115,23 @@ func (t topicTest) worker(options quorate.ConsumeOptions) *quorate.TopicConsumer
 	check(t, err)
 	t.Cleanup(func() { check(t, worker.Close(context.Background())) })
 	return worker
+}
+
+func checkTopicTimeLimit(t topicTest) {
+	_, err := t.client.Append(t.ctx, t.topic+"/1", quorate.Text("hangs"))
+	check(t, err)
+	worker, err := t.client.ConsumeTopicWith(t.ctx, t.topic, "billing", quorate.ConsumeOptions{},
+		quorate.JobOptions{Timeout: 200 * time.Millisecond, RetryDelay: fixedDelay(t, 0)})
+	check(t, err)
+	defer worker.Close(t.ctx)
+	hung, err := worker.Next(t.ctx)
+	check(t, err)
+	again, err := worker.Next(t.ctx)
+	check(t, err)
+	t.refused(hung.Err(), quorate.ErrClaimLost)
+	if again.Deliveries != hung.Deliveries+1 {
+		t.Errorf("got %s after %s", describe(again), describe(hung))
+	}
 }
 
 func checkLostPartition(t topicTest) {

@@ -19,6 +19,7 @@ type TopicConsumer struct {
 	client  *Client
 	cursor  string
 	options ConsumeOptions
+	jobs    JobOptions
 	// Identifies this worker to the leaders of the partitions.
 	member [16]byte
 	// Unbuffered. Waiting senders are served in order, so the partitions take turns.
@@ -62,6 +63,13 @@ type offer struct {
 func (c *Client) ConsumeTopic(
 	ctx context.Context, name, cursor string, options ConsumeOptions,
 ) (*TopicConsumer, error) {
+	return c.ConsumeTopicWith(ctx, name, cursor, options, JobOptions{})
+}
+
+// ConsumeTopicWith is [Client.ConsumeTopic] with settings for retries and time limits.
+func (c *Client) ConsumeTopicWith(
+	ctx context.Context, name, cursor string, options ConsumeOptions, jobs JobOptions,
+) (*TopicConsumer, error) {
 	switch {
 	case options.Shared:
 		return nil, newError(ErrInvalid, "a shared cursor keeps no order; the workers of a topic share its partitions")
@@ -70,7 +78,7 @@ func (c *Client) ConsumeTopic(
 	case cursor == "":
 		return nil, newError(ErrInvalid, "a cursor has a name")
 	}
-	if err := options.complete(); err != nil {
+	if err := cmp.Or(options.complete(), jobs.check()); err != nil {
 		return nil, err
 	}
 	if err := c.awaitWriter(ctx, name); err != nil {
@@ -84,7 +92,7 @@ func (c *Client) ConsumeTopic(
 		return nil, unusableDeadLetterLog(options.DeadLetterLog, err)
 	}
 	t := &TopicConsumer{
-		client: c, cursor: cursor, options: options, member: NewProducerID(),
+		client: c, cursor: cursor, options: options, jobs: jobs, member: NewProducerID(),
 		offers: make(chan offer), ended: make(chan struct{}), consumers: map[int]*Consumer{},
 	}
 	if options.MaxDeliveries > 1 {
@@ -152,7 +160,7 @@ func (t *TopicConsumer) ensureCursor(
 	if err != nil || claimed.Claim == 0 {
 		return err
 	}
-	return client.releaseUntried(ctx, log.Name, t.cursor, claimed)
+	return client.releaseUntried(ctx, log.Name, t.cursor, claimed.Claimed)
 }
 
 func (t *TopicConsumer) run(found topic) {
@@ -186,7 +194,7 @@ func (t *TopicConsumer) Next(ctx context.Context) (*Delivery, error) {
 				return nil, next.err
 			}
 			if delivery := next.delivery; delivery.Err() == nil {
-				delivery.consumer.keeper.untriedFrom(delivery.claim, delivery.offsets().To)
+				delivery.consumer.keeper.handOut(delivery)
 				return delivery, nil
 			}
 		case <-t.root.Done():

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 )
 
@@ -59,7 +60,7 @@ func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
 	}
 	if len(c.work.handed) == 0 {
 		if !c.work.began.IsZero() {
-			c.size.finished(c.work.records, time.Since(c.work.began))
+			c.size.finished(max(c.work.records-c.keeper.unused(c.work.claim), 1), time.Since(c.work.began))
 		}
 		c.work = nil
 		return nil, nil
@@ -101,6 +102,11 @@ func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
 	}
 	delivery := &Delivery{
 		Records: records, Deliveries: handed.Deliveries, consumer: c, claim: c.work.claim, failed: map[uint64]bool{},
+	}
+	if !c.keeper.reserve(delivery.claim, delivery.offsets()) {
+		c.closeSource()
+		c.work.handed = nil
+		return nil, nil
 	}
 	handed.From = records[len(records)-1].Offset + 1
 	if handed.To == 0 {
@@ -174,14 +180,15 @@ func (c *Consumer) claim(ctx context.Context, client *Client) (Claimed, *Error) 
 	}, maxDeliveries)
 	c.asked = err != nil && err.Effect == EffectUnknown
 	if err != nil {
-		return claimed, err
+		return Claimed{}, err
 	}
 	if len(claimed.Handed) > 0 && c.options.Shared == (claimed.Handed[0].To == 0) {
-		return Claimed{}, c.rejectOtherMode(ctx, client, claimed)
+		return Claimed{}, c.rejectOtherMode(ctx, client, claimed.Claimed)
 	}
 	c.opened = true
 	c.setState(claimed.State)
 	c.missed.claimed(claimed.Missed)
+	c.reportFull(claimed)
 	if claimed.Claim != 0 {
 		c.attempt = NewProducerID()
 		c.work = &work{
@@ -197,7 +204,16 @@ func (c *Consumer) claim(ctx context.Context, client *Client) (Claimed, *Error) 
 			}
 		}
 	}
-	return claimed, nil
+	return claimed.Claimed, nil
+}
+
+// Tells the program that the cursor is full, once until it has handed out new records again.
+func (c *Consumer) reportFull(claimed claimAnswer) {
+	if claimed.isFull && !c.isFull && c.jobs.OnFull != nil {
+		c.jobs.OnFull()
+	}
+	hasNewRecords := slices.ContainsFunc(claimed.Handed, func(handed Handed) bool { return handed.Deliveries == 1 })
+	c.isFull = claimed.isFull || c.isFull && !hasNewRecords
 }
 
 // Returns a claim on a cursor that has replaced this worker's. Nodes compare modes only for claims that may create.

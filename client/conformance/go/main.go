@@ -40,6 +40,11 @@ type command struct {
 	Shared         bool     `json:"shared"`
 	Attempts       int      `json:"attempts"`
 	Fail           []string `json:"fail"`
+	Reject         []string `json:"reject"`
+	Postpone       []string `json:"postpone"`
+	Hang           []string `json:"hang"`
+	JobTimeoutMS   int      `json:"job_timeout_ms"`
+	RetryMS        []int    `json:"retry_ms"`
 	Topic          bool     `json:"topic"`
 	Partitions     int      `json:"partitions"`
 }
@@ -120,7 +125,7 @@ func run(client *quorate.Client, c command) (answer, error) {
 	case "copy":
 		return copyRecords(ctx, client, c)
 	case "lock":
-		return answer{}, withLock(ctx, client, c.Log, func(token uint64) (bool, error) {
+		return answer{}, withLock(ctx, client, c.Log, func(ctx context.Context, token uint64) (bool, error) {
 			appended, err := client.Append(ctx, c.Log, quorate.Text(strconv.FormatUint(token, 10)))
 			return appended.FirstOffset%2 == 0, err
 		})

@@ -64,8 +64,16 @@ type worker interface {
 }
 
 func openWorker(ctx context.Context, client *quorate.Client, c command, options quorate.ConsumeOptions) (worker, error) {
-	if c.Topic {
-		return client.ConsumeTopic(ctx, c.Log, c.Cursor, options)
+	jobs := quorate.JobOptions{Timeout: time.Duration(c.JobTimeoutMS) * time.Millisecond}
+	if len(c.RetryMS) > 0 {
+		first, longest := time.Duration(c.RetryMS[0])*time.Millisecond, time.Duration(c.RetryMS[1])*time.Millisecond
+		var err error
+		if jobs.RetryDelay, err = quorate.NewRetryDelay(first, longest); err != nil {
+			return nil, err
+		}
 	}
-	return client.Consume(ctx, c.Log, c.Cursor, options)
+	if c.Topic {
+		return client.ConsumeTopicWith(ctx, c.Log, c.Cursor, options, jobs)
+	}
+	return client.ConsumeWith(ctx, c.Log, c.Cursor, options, jobs)
 }

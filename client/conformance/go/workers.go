@@ -45,19 +45,50 @@ func work(ctx context.Context, client *quorate.Client, c command) (answer, error
 	if err != nil {
 		return nil, err
 	}
+	seen := map[string]int{}
+	// A record hangs on an ordered cursor, so its time limit will end the claim.
+	expectsLoss := false
 	for len(done)+len(dead) < c.Count {
 		delivery, err := consumer.Next(ctx)
+		if expectsLoss && errors.Is(err, quorate.ErrClaimLost) {
+			expectsLoss = false
+			continue
+		}
 		if err != nil {
 			return nil, err
+		}
+		if expectsLoss {
+			// Acknowledging a later record would include the one that hangs.
+			continue
 		}
 		// On an ordered cursor, the loop ends when a record is given back.
 		for at, record := range delivery.All() {
 			value := string(record.Value)
-			if !slices.Contains(c.Fail, value) {
+			seen[value]++
+			failure := errors.New("cannot process " + value)
+			hangs := false
+			switch {
+			case slices.Contains(c.Hang, value) && seen[value] == 1:
+				hangs = true
+			case slices.Contains(c.Postpone, value) && seen[value] <= 4:
+				err = delivery.Part(at, at+1).Postpone(10 * time.Millisecond)
+			case slices.Contains(c.Reject, value):
+				_, err = delivery.Reject(ctx, record.Offset, failure)
+			case slices.Contains(c.Fail, value) && len(c.RetryMS) > 0:
+				_, err = delivery.Retry(ctx, record.Offset, failure)
+			case slices.Contains(c.Fail, value):
+				_, err = delivery.Fail(ctx, record.Offset, failure, 0)
+			default:
 				delivery.Part(at, at+1).Done()
 				done = append(done, value)
-			} else if _, err := delivery.Fail(ctx, record.Offset, errors.New("cannot process "+value), 0); err != nil {
+			}
+			if err != nil {
 				return nil, err
+			}
+			if hangs && !c.Shared {
+				// A topic's worker reports no lost claims.
+				expectsLoss = !c.Topic
+				break
 			}
 		}
 	}

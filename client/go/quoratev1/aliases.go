@@ -244,6 +244,7 @@ type AcknowledgeResponse = pb.AcknowledgeResponse
 type DescribeCursorsRequest = pb.DescribeCursorsRequest
 type DescribeCursorsResponse = pb.DescribeCursorsResponse
 type CursorInfo = pb.CursorInfo
+type CursorJobs = pb.CursorJobs
 type CursorCommit = pb.CursorCommit
 type AssignPartitionRequest = pb.AssignPartitionRequest
 type AssignPartitionResponse = pb.AssignPartitionResponse

@@ -4515,9 +4515,15 @@ type ClaimResponse struct {
 	// TRIMMED, it returns them (CURSOR_MODE_SHARED) or continues after them (CURSOR_MODE_ORDERED).
 	Missed      *MissedSpan `protobuf:"bytes,7,opt,name=missed,proto3" json:"missed,omitempty"`
 	Incarnation uint64      `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Position token, as in AppendResponse.
-	Position      []byte `protobuf:"bytes,9,opt,name=position,proto3" json:"position,omitempty"`
-	Stamp         *Stamp `protobuf:"bytes,10,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// Position token, as in AppendResponse. A claim that changes nothing gets no Raft entry, and has the position and the
+	// stamp of the last one.
+	Position []byte `protobuf:"bytes,9,opt,name=position,proto3" json:"position,omitempty"`
+	Stamp    *Stamp `protobuf:"bytes,10,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// This worker gets nothing although there are new records, because the shared cursor is at one of its limits.
+	// `next_offset` is then the log's end. Nodes before 0.10.0 don't set it.
+	Full bool `protobuf:"varint,11,opt,name=full,proto3" json:"full,omitempty"`
+	// The group accepts Acknowledgement.untried.
+	TakesUntried  bool `protobuf:"varint,12,opt,name=takes_untried,json=takesUntried,proto3" json:"takes_untried,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4620,6 +4626,20 @@ func (x *ClaimResponse) GetStamp() *Stamp {
 		return x.Stamp
 	}
 	return nil
+}
+
+func (x *ClaimResponse) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *ClaimResponse) GetTakesUntried() bool {
+	if x != nil {
+		return x.TakesUntried
+	}
+	return false
 }
 
 type HandedSpan struct {
@@ -4826,6 +4846,9 @@ type Acknowledgement struct {
 	// part for that log, and ignores this below format level 8. In Acknowledge, the worker has appended them already;
 	// it is ignored below format level 14, and refused before version 0.9.0.
 	DeadLetterLog string `protobuf:"bytes,12,opt,name=dead_letter_log,json=deadLetterLog,proto3" json:"dead_letter_log,omitempty"`
+	// This claim does not count as a delivery of the records in `back`: they were not begun, or are postponed. Only in
+	// Acknowledge, and without `dead_letter_log`. Requires format level 15; see ClaimResponse.takes_untried.
+	Untried       bool `protobuf:"varint,13,opt,name=untried,proto3" json:"untried,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4942,6 +4965,13 @@ func (x *Acknowledgement) GetDeadLetterLog() string {
 		return x.DeadLetterLog
 	}
 	return ""
+}
+
+func (x *Acknowledgement) GetUntried() bool {
+	if x != nil {
+		return x.Untried
+	}
+	return false
 }
 
 type AcknowledgeRequest struct {
@@ -5215,7 +5245,9 @@ type CursorInfo struct {
 	DeadLetterLog string `protobuf:"bytes,12,opt,name=dead_letter_log,json=deadLetterLog,proto3" json:"dead_letter_log,omitempty"`
 	// The last CommitCursor. Absent if there was none. If SetCursor or a worker has moved the cursor since, its offset is
 	// the cursor's.
-	Commit        *CursorCommit `protobuf:"bytes,13,opt,name=commit,proto3" json:"commit,omitempty"`
+	Commit *CursorCommit `protobuf:"bytes,13,opt,name=commit,proto3" json:"commit,omitempty"`
+	// `behind_records` by state, as of the group's last entry. Nodes before 0.10.0 don't set it.
+	Jobs          *CursorJobs `protobuf:"bytes,14,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5341,6 +5373,86 @@ func (x *CursorInfo) GetCommit() *CursorCommit {
 	return nil
 }
 
+func (x *CursorInfo) GetJobs() *CursorJobs {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+// Of an ordered cursor, only the first unacknowledged record can be running or delayed.
+type CursorJobs struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A worker can claim them now.
+	Ready uint64 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	// With a worker whose lease runs.
+	Running uint64 `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	// Given back, with a delay that has not passed.
+	Delayed uint64 `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	// The cursor is at one of its limits, and hands out no new records.
+	Full          bool `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CursorJobs) Reset() {
+	*x = CursorJobs{}
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CursorJobs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CursorJobs) ProtoMessage() {}
+
+func (x *CursorJobs) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CursorJobs.ProtoReflect.Descriptor instead.
+func (*CursorJobs) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *CursorJobs) GetReady() uint64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *CursorJobs) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *CursorJobs) GetDelayed() uint64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *CursorJobs) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 type CursorCommit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As it was committed, even if it is outside the log. CursorInfo.offset is never past the log's end.
@@ -5353,7 +5465,7 @@ type CursorCommit struct {
 
 func (x *CursorCommit) Reset() {
 	*x = CursorCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5477,7 @@ func (x *CursorCommit) String() string {
 func (*CursorCommit) ProtoMessage() {}
 
 func (x *CursorCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5490,7 @@ func (x *CursorCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorCommit.ProtoReflect.Descriptor instead.
 func (*CursorCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CursorCommit) GetOffset() uint64 {
@@ -5414,7 +5526,7 @@ type AssignPartitionRequest struct {
 
 func (x *AssignPartitionRequest) Reset() {
 	*x = AssignPartitionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5538,7 @@ func (x *AssignPartitionRequest) String() string {
 func (*AssignPartitionRequest) ProtoMessage() {}
 
 func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5551,7 @@ func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionRequest.ProtoReflect.Descriptor instead.
 func (*AssignPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AssignPartitionRequest) GetLog() string {
@@ -5496,7 +5608,7 @@ type AssignPartitionResponse struct {
 
 func (x *AssignPartitionResponse) Reset() {
 	*x = AssignPartitionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5508,7 +5620,7 @@ func (x *AssignPartitionResponse) String() string {
 func (*AssignPartitionResponse) ProtoMessage() {}
 
 func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5521,7 +5633,7 @@ func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionResponse.ProtoReflect.Descriptor instead.
 func (*AssignPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AssignPartitionResponse) GetAssigned() bool {
@@ -5555,7 +5667,7 @@ type CommitCursorRequest struct {
 
 func (x *CommitCursorRequest) Reset() {
 	*x = CommitCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5567,7 +5679,7 @@ func (x *CommitCursorRequest) String() string {
 func (*CommitCursorRequest) ProtoMessage() {}
 
 func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5580,7 +5692,7 @@ func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
 func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CommitCursorRequest) GetLog() string {
@@ -5635,7 +5747,7 @@ type DecidedCommit struct {
 
 func (x *DecidedCommit) Reset() {
 	*x = DecidedCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5759,7 @@ func (x *DecidedCommit) String() string {
 func (*DecidedCommit) ProtoMessage() {}
 
 func (x *DecidedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5772,7 @@ func (x *DecidedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedCommit.ProtoReflect.Descriptor instead.
 func (*DecidedCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DecidedCommit) GetReplacesEpoch() uint64 {
@@ -5681,7 +5793,7 @@ type CommitCursorResponse struct {
 
 func (x *CommitCursorResponse) Reset() {
 	*x = CommitCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +5805,7 @@ func (x *CommitCursorResponse) String() string {
 func (*CommitCursorResponse) ProtoMessage() {}
 
 func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +5818,7 @@ func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
 func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CommitCursorResponse) GetPosition() []byte {
@@ -5735,7 +5847,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5747,7 +5859,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5760,7 +5872,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -5798,7 +5910,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +5922,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +5935,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -5857,7 +5969,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5869,7 +5981,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5882,7 +5994,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -5939,7 +6051,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5951,7 +6063,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5964,7 +6076,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -5999,7 +6111,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6011,7 +6123,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6024,7 +6136,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -6061,7 +6173,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6073,7 +6185,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6086,7 +6198,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -6130,7 +6242,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6142,7 +6254,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6155,7 +6267,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -6205,7 +6317,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6217,7 +6329,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6230,7 +6342,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -6262,7 +6374,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6386,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6399,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -6374,7 +6486,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6386,7 +6498,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6399,7 +6511,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -6572,7 +6684,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6584,7 +6696,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6597,7 +6709,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -6698,7 +6810,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6710,7 +6822,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6723,7 +6835,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -6791,7 +6903,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6803,7 +6915,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6816,7 +6928,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -6843,7 +6955,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6855,7 +6967,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6868,7 +6980,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -6927,7 +7039,7 @@ type SmallCall struct {
 
 func (x *SmallCall) Reset() {
 	*x = SmallCall{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6939,7 +7051,7 @@ func (x *SmallCall) String() string {
 func (*SmallCall) ProtoMessage() {}
 
 func (x *SmallCall) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6952,7 +7064,7 @@ func (x *SmallCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallCall.ProtoReflect.Descriptor instead.
 func (*SmallCall) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SmallCall) GetRequest() isSmallCall_Request {
@@ -7089,7 +7201,7 @@ type SmallAnswer struct {
 
 func (x *SmallAnswer) Reset() {
 	*x = SmallAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7101,7 +7213,7 @@ func (x *SmallAnswer) String() string {
 func (*SmallAnswer) ProtoMessage() {}
 
 func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7114,7 +7226,7 @@ func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallAnswer.ProtoReflect.Descriptor instead.
 func (*SmallAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SmallAnswer) GetResponse() isSmallAnswer_Response {
@@ -7242,7 +7354,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7254,7 +7366,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7267,7 +7379,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -7295,7 +7407,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7307,7 +7419,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7320,7 +7432,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -7446,7 +7558,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7458,7 +7570,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7471,7 +7583,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -7551,7 +7663,7 @@ type TailManyRequest struct {
 
 func (x *TailManyRequest) Reset() {
 	*x = TailManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7563,7 +7675,7 @@ func (x *TailManyRequest) String() string {
 func (*TailManyRequest) ProtoMessage() {}
 
 func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7576,7 +7688,7 @@ func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyRequest.ProtoReflect.Descriptor instead.
 func (*TailManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TailManyRequest) GetOpen() []*TaggedTail {
@@ -7611,7 +7723,7 @@ type TaggedTail struct {
 
 func (x *TaggedTail) Reset() {
 	*x = TaggedTail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7623,7 +7735,7 @@ func (x *TaggedTail) String() string {
 func (*TaggedTail) ProtoMessage() {}
 
 func (x *TaggedTail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7636,7 +7748,7 @@ func (x *TaggedTail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedTail.ProtoReflect.Descriptor instead.
 func (*TaggedTail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *TaggedTail) GetTag() uint64 {
@@ -7666,7 +7778,7 @@ type TailCredit struct {
 
 func (x *TailCredit) Reset() {
 	*x = TailCredit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7678,7 +7790,7 @@ func (x *TailCredit) String() string {
 func (*TailCredit) ProtoMessage() {}
 
 func (x *TailCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7691,7 +7803,7 @@ func (x *TailCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
 func (*TailCredit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TailCredit) GetTag() uint64 {
@@ -7718,7 +7830,7 @@ type TailManyResponse struct {
 
 func (x *TailManyResponse) Reset() {
 	*x = TailManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7730,7 +7842,7 @@ func (x *TailManyResponse) String() string {
 func (*TailManyResponse) ProtoMessage() {}
 
 func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7743,7 +7855,7 @@ func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyResponse.ProtoReflect.Descriptor instead.
 func (*TailManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TailManyResponse) GetAnswers() []*TailAnswer {
@@ -7771,7 +7883,7 @@ type TailAnswer struct {
 
 func (x *TailAnswer) Reset() {
 	*x = TailAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7783,7 +7895,7 @@ func (x *TailAnswer) String() string {
 func (*TailAnswer) ProtoMessage() {}
 
 func (x *TailAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7796,7 +7908,7 @@ func (x *TailAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailAnswer.ProtoReflect.Descriptor instead.
 func (*TailAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TailAnswer) GetTag() uint64 {
@@ -7902,7 +8014,7 @@ type GroupProof struct {
 
 func (x *GroupProof) Reset() {
 	*x = GroupProof{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7914,7 +8026,7 @@ func (x *GroupProof) String() string {
 func (*GroupProof) ProtoMessage() {}
 
 func (x *GroupProof) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7927,7 +8039,7 @@ func (x *GroupProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupProof.ProtoReflect.Descriptor instead.
 func (*GroupProof) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GroupProof) GetGroup() uint32 {
@@ -7973,7 +8085,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7985,7 +8097,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7998,7 +8110,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -8073,7 +8185,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8085,7 +8197,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8098,7 +8210,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -8190,7 +8302,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8202,7 +8314,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8215,7 +8327,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -8257,7 +8369,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8269,7 +8381,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8282,7 +8394,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -8327,7 +8439,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8339,7 +8451,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8352,7 +8464,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -8395,7 +8507,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8407,7 +8519,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8420,7 +8532,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -8460,7 +8572,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8472,7 +8584,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8485,7 +8597,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -8549,7 +8661,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8561,7 +8673,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8574,7 +8686,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -8605,7 +8717,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8617,7 +8729,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8630,7 +8742,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -8672,7 +8784,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8684,7 +8796,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8697,7 +8809,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -8747,7 +8859,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8759,7 +8871,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8772,7 +8884,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -8873,7 +8985,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8885,7 +8997,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8898,7 +9010,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -8943,7 +9055,7 @@ type RowBatch struct {
 
 func (x *RowBatch) Reset() {
 	*x = RowBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9067,7 @@ func (x *RowBatch) String() string {
 func (*RowBatch) ProtoMessage() {}
 
 func (x *RowBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9080,7 @@ func (x *RowBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowBatch.ProtoReflect.Descriptor instead.
 func (*RowBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RowBatch) GetRecords() []byte {
@@ -9011,7 +9123,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9023,7 +9135,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9036,7 +9148,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -9106,7 +9218,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9118,7 +9230,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9131,7 +9243,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -9194,7 +9306,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9206,7 +9318,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9219,7 +9331,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -9269,7 +9381,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9281,7 +9393,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9294,7 +9406,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -9367,7 +9479,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9379,7 +9491,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9392,7 +9504,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -9863,7 +9975,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"maxRecords\x12-\n" +
 	"\x06create\x18\b \x01(\v2\x15.quorate.v1.NewCursorR\x06create\x12%\n" +
 	"\x0emax_deliveries\x18\t \x01(\rR\rmaxDeliveriesB\x0e\n" +
-	"\f_incarnation\"\x88\x03\n" +
+	"\f_incarnation\"\xc1\x03\n" +
 	"\rClaimResponse\x12\x19\n" +
 	"\x05claim\x18\x01 \x01(\x04H\x00R\x05claim\x88\x01\x01\x12.\n" +
 	"\x06handed\x18\x02 \x03(\v2\x16.quorate.v1.HandedSpanR\x06handed\x12\x16\n" +
@@ -9876,7 +9988,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\b \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bposition\x18\t \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\n" +
-	" \x01(\v2\x11.quorate.v1.StampR\x05stampB\b\n" +
+	" \x01(\v2\x11.quorate.v1.StampR\x05stamp\x12\x12\n" +
+	"\x04full\x18\v \x01(\bR\x04full\x12#\n" +
+	"\rtakes_untried\x18\f \x01(\bR\ftakesUntriedB\b\n" +
 	"\x06_claimB\x11\n" +
 	"\x0f_retry_after_ms\"}\n" +
 	"\n" +
@@ -9899,7 +10013,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"OffsetSpan\x12\x1f\n" +
 	"\vfrom_offset\x18\x01 \x01(\x04R\n" +
 	"fromOffset\x12\x1b\n" +
-	"\tto_offset\x18\x02 \x01(\x04R\btoOffset\"\xc8\x03\n" +
+	"\tto_offset\x18\x02 \x01(\x04R\btoOffset\"\xe2\x03\n" +
 	"\x0fAcknowledgement\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
@@ -9913,7 +10027,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05state\x18\n" +
 	" \x01(\fH\x02R\x05state\x88\x01\x01\x12&\n" +
 	"\funtried_from\x18\v \x01(\x04H\x03R\vuntriedFrom\x88\x01\x01\x12&\n" +
-	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLogB\x0e\n" +
+	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLog\x12\x18\n" +
+	"\auntried\x18\r \x01(\bR\auntriedB\x0e\n" +
 	"\f_incarnationB\v\n" +
 	"\t_lease_msB\b\n" +
 	"\x06_stateB\x0f\n" +
@@ -9934,7 +10049,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x17DescribeCursorsResponse\x120\n" +
 	"\acursors\x18\x01 \x03(\v2\x16.quorate.v1.CursorInfoR\acursors\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x12.\n" +
-	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xf5\x03\n" +
+	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xa1\x04\n" +
 	"\n" +
 	"CursorInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
@@ -9950,9 +10065,16 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	" \x01(\x04R\rmissedRecords\x12!\n" +
 	"\fdead_letters\x18\v \x01(\x04R\vdeadLetters\x12&\n" +
 	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLog\x120\n" +
-	"\x06commit\x18\r \x01(\v2\x18.quorate.v1.CursorCommitR\x06commitB\f\n" +
+	"\x06commit\x18\r \x01(\v2\x18.quorate.v1.CursorCommitR\x06commit\x12*\n" +
+	"\x04jobs\x18\x0e \x01(\v2\x16.quorate.v1.CursorJobsR\x04jobsB\f\n" +
 	"\n" +
-	"_oldest_ms\"<\n" +
+	"_oldest_ms\"j\n" +
+	"\n" +
+	"CursorJobs\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x18\n" +
+	"\arunning\x18\x02 \x01(\x04R\arunning\x12\x18\n" +
+	"\adelayed\x18\x03 \x01(\x04R\adelayed\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"<\n" +
 	"\fCursorCommit\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xa5\x01\n" +
@@ -10484,7 +10606,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
 	(Ack)(0),                        // 1: quorate.v1.Ack
@@ -10557,55 +10679,56 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*DescribeCursorsRequest)(nil),  // 68: quorate.v1.DescribeCursorsRequest
 	(*DescribeCursorsResponse)(nil), // 69: quorate.v1.DescribeCursorsResponse
 	(*CursorInfo)(nil),              // 70: quorate.v1.CursorInfo
-	(*CursorCommit)(nil),            // 71: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 72: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 73: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 74: quorate.v1.CommitCursorRequest
-	(*DecidedCommit)(nil),           // 75: quorate.v1.DecidedCommit
-	(*CommitCursorResponse)(nil),    // 76: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 77: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 78: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 79: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 80: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 81: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 82: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 83: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 84: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 85: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 86: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 87: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 88: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 89: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 90: quorate.v1.TaggedRead
-	(*SmallCall)(nil),               // 91: quorate.v1.SmallCall
-	(*SmallAnswer)(nil),             // 92: quorate.v1.SmallAnswer
-	(*ReadManyResponse)(nil),        // 93: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 94: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 95: quorate.v1.TailRequest
-	(*TailManyRequest)(nil),         // 96: quorate.v1.TailManyRequest
-	(*TaggedTail)(nil),              // 97: quorate.v1.TaggedTail
-	(*TailCredit)(nil),              // 98: quorate.v1.TailCredit
-	(*TailManyResponse)(nil),        // 99: quorate.v1.TailManyResponse
-	(*TailAnswer)(nil),              // 100: quorate.v1.TailAnswer
-	(*GroupProof)(nil),              // 101: quorate.v1.GroupProof
-	(*ReadResponse)(nil),            // 102: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 103: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 104: quorate.v1.Row
-	(*TableLimits)(nil),             // 105: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 106: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 107: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 108: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 109: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 110: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 111: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 112: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 113: quorate.v1.ScanTableResponse
-	(*RowBatch)(nil),                // 114: quorate.v1.RowBatch
-	(*DeleteRowsRequest)(nil),       // 115: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 116: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 117: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 118: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 119: quorate.v1.ErrorDetail
+	(*CursorJobs)(nil),              // 71: quorate.v1.CursorJobs
+	(*CursorCommit)(nil),            // 72: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 73: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 74: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 75: quorate.v1.CommitCursorRequest
+	(*DecidedCommit)(nil),           // 76: quorate.v1.DecidedCommit
+	(*CommitCursorResponse)(nil),    // 77: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 78: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 79: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 80: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 81: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 82: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 83: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 84: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 85: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 86: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 87: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 88: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 89: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 90: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 91: quorate.v1.TaggedRead
+	(*SmallCall)(nil),               // 92: quorate.v1.SmallCall
+	(*SmallAnswer)(nil),             // 93: quorate.v1.SmallAnswer
+	(*ReadManyResponse)(nil),        // 94: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 95: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 96: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 97: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 98: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 99: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 100: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 101: quorate.v1.TailAnswer
+	(*GroupProof)(nil),              // 102: quorate.v1.GroupProof
+	(*ReadResponse)(nil),            // 103: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 104: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 105: quorate.v1.Row
+	(*TableLimits)(nil),             // 106: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 107: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 108: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 109: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 110: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 111: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 112: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 113: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 114: quorate.v1.ScanTableResponse
+	(*RowBatch)(nil),                // 115: quorate.v1.RowBatch
+	(*DeleteRowsRequest)(nil),       // 116: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 117: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 118: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 119: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 120: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	15,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -10623,7 +10746,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	23,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	24,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	119, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	120, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	22,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	65,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -10631,7 +10754,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
 	37,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
 	36,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	108, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	109, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
 	34,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
 	33,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
 	32,  // 26: quorate.v1.LogInfo.quota:type_name -> quorate.v1.StorageQuota
@@ -10640,16 +10763,16 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	4,   // 29: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
 	37,  // 30: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
 	36,  // 31: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	105, // 32: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	106, // 32: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
 	34,  // 33: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
 	31,  // 34: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
 	30,  // 35: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	83,  // 36: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	84,  // 36: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
 	31,  // 37: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	86,  // 38: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	83,  // 39: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	87,  // 38: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	84,  // 39: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
 	31,  // 40: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	86,  // 41: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	87,  // 41: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
 	30,  // 42: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
 	30,  // 43: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
 	30,  // 44: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
@@ -10673,160 +10796,161 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	64,  // 62: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
 	65,  // 63: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
 	30,  // 64: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	83,  // 65: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	84,  // 65: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
 	70,  // 66: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	86,  // 67: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	87,  // 67: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
 	3,   // 68: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	77,  // 69: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	78,  // 70: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	71,  // 71: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	71,  // 72: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	75,  // 73: quorate.v1.CommitCursorRequest.decided:type_name -> quorate.v1.DecidedCommit
-	30,  // 74: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 75: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	58,  // 76: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	78,  // 77: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	70,  // 78: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	30,  // 79: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 80: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	4,   // 81: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	5,   // 82: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	84,  // 83: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	7,   // 84: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	6,   // 85: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	85,  // 86: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	37,  // 87: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	87,  // 88: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	83,  // 89: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	0,   // 90: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
-	90,  // 91: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	88,  // 92: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	110, // 93: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	91,  // 94: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
-	40,  // 95: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
-	68,  // 96: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
-	60,  // 97: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
-	66,  // 98: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
-	74,  // 99: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
-	81,  // 100: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
-	28,  // 101: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
-	41,  // 102: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
-	69,  // 103: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
-	61,  // 104: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
-	67,  // 105: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
-	76,  // 106: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
-	82,  // 107: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
-	29,  // 108: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
-	94,  // 109: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	102, // 110: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	119, // 111: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	8,   // 112: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	111, // 113: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	92,  // 114: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
-	87,  // 115: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	83,  // 116: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	109, // 117: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	0,   // 118: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
-	97,  // 119: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
-	98,  // 120: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
-	95,  // 121: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
-	100, // 122: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
-	102, // 123: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	119, // 124: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
-	102, // 125: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
-	101, // 126: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
-	86,  // 127: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	103, // 128: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	104, // 129: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	17,  // 130: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	21,  // 131: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
-	14,  // 132: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	106, // 133: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
-	9,   // 134: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	106, // 135: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	36,  // 136: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	105, // 137: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	83,  // 138: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	86,  // 139: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	104, // 140: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	83,  // 141: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	86,  // 142: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	104, // 143: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	114, // 144: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
-	1,   // 145: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	30,  // 146: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	105, // 147: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	107, // 148: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	31,  // 149: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 150: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	11,  // 151: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	10,  // 152: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	85,  // 153: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	30,  // 154: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	86,  // 155: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	13,  // 156: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	12,  // 157: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	38,  // 158: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	40,  // 159: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	42,  // 160: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	44,  // 161: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	46,  // 162: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	48,  // 163: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	52,  // 164: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	56,  // 165: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	54,  // 166: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	50,  // 167: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	23,  // 168: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	26,  // 169: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	28,  // 170: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	60,  // 171: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	66,  // 172: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	72,  // 173: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	68,  // 174: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	79,  // 175: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	74,  // 176: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	81,  // 177: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	88,  // 178: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	89,  // 179: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	95,  // 180: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	96,  // 181: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	110, // 182: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	112, // 183: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	117, // 184: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	115, // 185: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	39,  // 186: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	41,  // 187: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	43,  // 188: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	45,  // 189: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	47,  // 190: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	49,  // 191: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	53,  // 192: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	57,  // 193: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	55,  // 194: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	51,  // 195: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	24,  // 196: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	27,  // 197: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	29,  // 198: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	61,  // 199: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	67,  // 200: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	73,  // 201: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	69,  // 202: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	80,  // 203: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	76,  // 204: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	82,  // 205: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	102, // 206: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	93,  // 207: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	102, // 208: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	99,  // 209: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	111, // 210: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	113, // 211: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	118, // 212: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	116, // 213: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	186, // [186:214] is the sub-list for method output_type
-	158, // [158:186] is the sub-list for method input_type
-	158, // [158:158] is the sub-list for extension type_name
-	158, // [158:158] is the sub-list for extension extendee
-	0,   // [0:158] is the sub-list for field type_name
+	78,  // 69: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	79,  // 70: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	72,  // 71: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	71,  // 72: quorate.v1.CursorInfo.jobs:type_name -> quorate.v1.CursorJobs
+	72,  // 73: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	76,  // 74: quorate.v1.CommitCursorRequest.decided:type_name -> quorate.v1.DecidedCommit
+	30,  // 75: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 76: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	58,  // 77: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	79,  // 78: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	70,  // 79: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	30,  // 80: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 81: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	4,   // 82: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	5,   // 83: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	85,  // 84: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	7,   // 85: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	6,   // 86: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	86,  // 87: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	37,  // 88: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	88,  // 89: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	84,  // 90: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	0,   // 91: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
+	91,  // 92: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	89,  // 93: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	111, // 94: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	92,  // 95: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
+	40,  // 96: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
+	68,  // 97: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
+	60,  // 98: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
+	66,  // 99: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
+	75,  // 100: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
+	82,  // 101: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
+	28,  // 102: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
+	41,  // 103: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
+	69,  // 104: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
+	61,  // 105: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
+	67,  // 106: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
+	77,  // 107: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
+	83,  // 108: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
+	29,  // 109: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
+	95,  // 110: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	103, // 111: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	120, // 112: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	8,   // 113: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	112, // 114: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	93,  // 115: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
+	88,  // 116: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	84,  // 117: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	110, // 118: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	0,   // 119: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
+	98,  // 120: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	99,  // 121: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	96,  // 122: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	101, // 123: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	103, // 124: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	120, // 125: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	103, // 126: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
+	102, // 127: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
+	87,  // 128: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	104, // 129: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	105, // 130: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	17,  // 131: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	21,  // 132: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	14,  // 133: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	107, // 134: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	9,   // 135: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	107, // 136: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	36,  // 137: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	106, // 138: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	84,  // 139: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	87,  // 140: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	105, // 141: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	84,  // 142: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	87,  // 143: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	105, // 144: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	115, // 145: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
+	1,   // 146: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	30,  // 147: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	106, // 148: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	108, // 149: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	31,  // 150: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 151: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	11,  // 152: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	10,  // 153: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	86,  // 154: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	30,  // 155: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	87,  // 156: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	13,  // 157: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	12,  // 158: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	38,  // 159: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	40,  // 160: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	42,  // 161: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	44,  // 162: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	46,  // 163: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	48,  // 164: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	52,  // 165: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	56,  // 166: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	54,  // 167: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	50,  // 168: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	23,  // 169: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	26,  // 170: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	28,  // 171: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	60,  // 172: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	66,  // 173: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	73,  // 174: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	68,  // 175: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	80,  // 176: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	75,  // 177: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	82,  // 178: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	89,  // 179: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	90,  // 180: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	96,  // 181: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	97,  // 182: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	111, // 183: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	113, // 184: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	118, // 185: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	116, // 186: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	39,  // 187: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	41,  // 188: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	43,  // 189: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	45,  // 190: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	47,  // 191: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	49,  // 192: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	53,  // 193: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	57,  // 194: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	55,  // 195: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	51,  // 196: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	24,  // 197: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	27,  // 198: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	29,  // 199: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	61,  // 200: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	67,  // 201: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	74,  // 202: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	69,  // 203: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	81,  // 204: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	77,  // 205: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	83,  // 206: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	103, // 207: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	94,  // 208: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	103, // 209: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	100, // 210: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	112, // 211: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	114, // 212: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	119, // 213: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	117, // 214: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	187, // [187:215] is the sub-list for method output_type
+	159, // [159:187] is the sub-list for method input_type
+	159, // [159:159] is the sub-list for extension type_name
+	159, // [159:159] is the sub-list for extension extendee
+	0,   // [0:159] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -10862,21 +10986,21 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[51].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[56].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[60].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[61].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[62].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[73].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[68].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[73].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{
 		(*SmallCall_DescribeLog)(nil),
 		(*SmallCall_DescribeCursors)(nil),
 		(*SmallCall_Claim)(nil),
@@ -10885,7 +11009,7 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallCall_DeleteCursor)(nil),
 		(*SmallCall_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[79].OneofWrappers = []any{
 		(*SmallAnswer_DescribeLog)(nil),
 		(*SmallAnswer_DescribeCursors)(nil),
 		(*SmallAnswer_Claim)(nil),
@@ -10894,31 +11018,31 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallAnswer_DeleteCursor)(nil),
 		(*SmallAnswer_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[80].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 		(*ReadAnswer_Call)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[87].OneofWrappers = []any{
 		(*TailAnswer_Ok)(nil),
 		(*TailAnswer_Error)(nil),
 		(*TailAnswer_Quiet)(nil),
 		(*TailAnswer_Proof)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[87].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[88].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[89].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[92].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[96].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[98].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[101].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[93].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[97].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[99].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[102].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[103].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[105].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[104].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[106].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -10927,7 +11051,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   106,
+			NumMessages:   107,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
