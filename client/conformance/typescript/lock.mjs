@@ -4,19 +4,15 @@
 /**
  * @param {import("../../typescript/dist/index.js").Quorate} quorate
  * @param {string} name
- * @param {(token: number) => Promise<boolean>} step
+ * @param {(token: number, signal: AbortSignal) => Promise<boolean>} step
  */
 export async function withLock(quorate, name, step) {
-  const log = `_locks/${name}`;
-  const { incarnation } = await quorate.putLog(log);
-  let claim;
-  while ((claim = (await quorate.claim(log, "lock", { create: {} })).claim) === null) {
-    await new Promise((resolve) => setTimeout(resolve, 250));
+  const lock = await quorate.lock(name);
+  try {
+    do {
+      lock.signal.throwIfAborted(); // it aborts when the lock is lost
+    } while (await step(lock.token, lock.signal));
+  } finally {
+    await lock.release();
   }
-  const token = (await quorate.fence(log, { minEpoch: Date.now() + claim })).writerEpoch;
-  const held = { claim, incarnation, leaseMs: 30_000, state: JSON.stringify({ token, lease_ms: 30_000 }) };
-  do {
-    await quorate.acknowledge(log, "lock", held);
-  } while (await step(token));
-  await quorate.acknowledge(log, "lock", { ...held, release: true, state: "" });
 }

@@ -15,6 +15,7 @@ import { callTopic } from "./topics.mjs";
  *   batch?: number, flush_every?: number, producer?: string, from?: number, count: number, timeout_ms?: number,
  *   to: string, before: number, since_ms?: number, skip_trimmed?: boolean, cursor: string, until: string,
  *   lease_ms?: number, attempts: number, shared?: boolean, topic?: boolean, fail: string[],
+ *   reject?: string[], postpone?: string[], hang?: string[], job_timeout_ms?: number, retry_ms?: [number, number],
  * }} Command
  */
 
@@ -147,19 +148,36 @@ async function consume(quorate, { log, cursor, to, until, lease_ms: leaseMs }) {
  * @param {Command} command
  * @returns {Promise<object>}
  */
-async function work(quorate, { log, cursor, to, attempts, shared, topic, fail, count }) {
+async function work(quorate, command) {
+  const { log, cursor, to, attempts, shared, topic, fail, count, reject = [], postpone = [], hang = [] } = command;
+  /** @type {Map<string, number>} */
+  const timesSeen = new Map();
   const done = [];
   /** @type {object[]} */
   const dead = [];
   const worker = await quorate[topic ? "consumeTopic" : "consume"](log, cursor, {
     shared,
     deadLetter: { log: to, attempts },
+    jobTimeoutMs: command.job_timeout_ms,
+    retryDelay: command.retry_ms && { firstMs: command.retry_ms[0], longestMs: command.retry_ms[1] },
     onDeadLetter: ({ offset, attempts, error }) => dead.push({ offset, attempts, error }),
   });
   for await (const delivery of worker) {
     for (const record of delivery) {
-      if (fail.includes(String(record.value))) {
-        await delivery.fail(record, `cannot process ${record.value}`);
+      const value = String(record.value);
+      const times = (timesSeen.get(value) ?? 0) + 1;
+      timesSeen.set(value, times);
+      if (fail.includes(value)) {
+        await delivery.fail(record, `cannot process ${value}`);
+      } else if (reject.includes(value)) {
+        await delivery.reject(record, `cannot process ${value}`);
+      } else if (postpone.includes(value) && times <= 4) {
+        delivery.postpone(record, { delayMs: 10 });
+      } else if (hang.includes(value) && times === 1) {
+        // On an ordered cursor, acknowledging a later record would acknowledge this one too.
+        if (!shared) {
+          break;
+        }
       } else {
         delivery.done(record);
         done.push(record.value);

@@ -75,6 +75,10 @@ export interface Claimed {
   missed: Missed | null;
   /** The records that this call has moved. */
   deadLetters: DeadLetter[];
+  /** The shared cursor is at one of its limits, and hands out no new records. Gateways before 0.10.0 omit it. */
+  full?: boolean;
+  /** The cluster accepts {@link Acknowledgement.untried}. Gateways before 0.10.0 omit it. */
+  takesUntried?: boolean;
 }
 
 /** What a worker reports about a claim. */
@@ -95,6 +99,8 @@ export interface Acknowledgement {
   state?: Content;
   /** Only with `release` alone: this claim does not count as a delivery of the records from this offset on. */
   untriedFrom?: number;
+  /** The records in `back` don't use an attempt. It needs {@link Claimed.takesUntried}, and can't be part of an append. */
+  untried?: boolean;
 }
 
 interface Answer {
@@ -136,8 +142,9 @@ export async function acknowledge(
   log: string,
   cursor: string,
   acknowledgement: Acknowledgement,
+  signal?: AbortSignal,
 ): Promise<{ cursorOffset: number }> {
-  const request = post(log, cursor, "acknowledgements");
+  const request = { ...post(log, cursor, "acknowledgements"), signal };
   const answer = await callJson<{ cursor_offset: number }>(transport, request, encodeAcknowledgement(acknowledgement));
   return { cursorOffset: answer.cursor_offset };
 }
@@ -153,8 +160,8 @@ export async function moveToDeadLetters(
 }
 
 export function encodeAcknowledgement(given: Acknowledgement): object {
-  const known = ["claim", "incarnation", "done", "back", "release", "delayMs", "leaseMs", "state", "untriedFrom"] as const;
-  checkFields("an acknowledgement", given, known);
+  const known = ["claim", "incarnation", "done", "back", "release", "delayMs", "leaseMs", "state"] as const;
+  checkFields("an acknowledgement", given, [...known, "untriedFrom", "untried"]);
   return {
     claim: given.claim,
     incarnation: given.incarnation,
@@ -165,6 +172,8 @@ export function encodeAcknowledgement(given: Acknowledgement): object {
     lease_ms: given.leaseMs,
     ...(given.state === undefined ? {} : field("state", given.state)),
     untried_from: given.untriedFrom,
+    // Gateways before 0.10.0 refuse the field even if it is false.
+    untried: given.untried === false ? undefined : given.untried,
   };
 }
 

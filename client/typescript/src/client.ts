@@ -17,6 +17,8 @@ import * as cursors from "./cursors.js";
 import { invalid } from "./errors.js";
 import { Gateways, type OtherGateway } from "./gateways.js";
 import type { Transport } from "./http.js";
+import type { Lock } from "./lock.js";
+import { type LockOptions, LockRequest, type TryLockOptions } from "./lock-request.js";
 import * as logs from "./logs.js";
 import { type Freshness, type Page, read, type ReadOptions } from "./read.js";
 import { encodeAll, type NewRecord } from "./records.js";
@@ -145,6 +147,22 @@ export class Quorate {
   /** Acknowledges records of a claim, gives them back, or renews the lease. */
   acknowledge(log: string, cursor: string, acknowledgement: Acknowledgement): Promise<{ cursorOffset: number }> {
     return acknowledge(this.#transport, log, cursor, acknowledgement);
+  }
+
+  /**
+   * Waits for the lock with this name, and keeps it until it is released or lost. It excludes the holders in all SDKs,
+   * and `quorate lock`. Once the cluster has answered, this also waits out outages. Locks are not reentrant, and
+   * waiters get them in no particular order.
+   */
+  async lock(name: string, options: LockOptions = {}): Promise<Lock> {
+    return new LockRequest(this.#transport, name, options).acquire();
+  }
+
+  /** Like {@link lock}, but returns `undefined` if the lock is still taken after `waitMs`. By default it tries once. */
+  async tryLock(name: string, options: TryLockOptions = {}): Promise<Lock | undefined> {
+    checkFields("the options of tryLock", options, ["waitMs", "leaseMs", "holder", "signal"]);
+    const { waitMs = 0, ...rest } = options;
+    return new LockRequest(this.#transport, name, rest).acquireWithin(waitMs);
   }
 
   /** Returns the cursors of a log, by name. */

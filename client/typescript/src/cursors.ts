@@ -15,6 +15,18 @@ export interface Hold {
   maxAgeMs?: number | null;
 }
 
+/** The unacknowledged records of a cursor, by state. On an ordered cursor, only the first can be running or delayed. */
+export interface CursorJobs {
+  /** A worker can claim them now. */
+  ready: number;
+  /** They are with a worker whose lease runs. */
+  running: number;
+  /** They were given back, with a delay that has not passed. */
+  delayed: number;
+  /** The cursor is at one of its limits, and hands out no new records. */
+  full: boolean;
+}
+
 /** A named position in a log. */
 export interface Cursor {
   name: string;
@@ -24,6 +36,8 @@ export interface Cursor {
   /** The number of unacknowledged records. */
   behindRecords: number;
   behindBytes: number;
+  /** `null` with nodes before 0.10.0. Gateways before 0.10.0 omit it. */
+  jobs?: CursorJobs | null;
   /** When the oldest unacknowledged record was appended. */
   oldestMs: number | null;
   /** The number of records that were trimmed before they were acknowledged. */

@@ -13,7 +13,7 @@ const ATTEMPT_MS = 15_000;
 const LARGE_BODY = 32_768;
 
 /** Timers with a longer delay fire at once. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
+export const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** A request to the gateway. */
 export interface Request {

@@ -9,6 +9,8 @@
  * - `logs.ts`, `cursors.ts`, `claims.ts`: the single calls for logs, cursors and claims
  * - `worker.ts`, `worker-options.ts`, `delivery.ts`: a worker, and the records that it hands to the program
  * - `lease.ts`, `claim-size.ts`, `missed.ts`, `outages.ts`, `turns.ts`: a worker's bookkeeping
+ * - `progress.ts`, `job-clocks.ts`, `retry-delay.ts`: which jobs have begun, their time limits, and when they come again
+ * - `lock-request.ts`, `lock.ts`, `lock-lease.ts`: taking a lock, holding it, and renewing it
  * - `topics.ts`, `topic-producer.ts`, `partitioner.ts`: the single calls for topics, and appending by key
  * - `topic-worker.ts`, `partition-worker.ts`, `topic-cursors.ts`: a worker that shares a topic's partitions with others
  * - `http.ts`: one request, its timeout, and whether to send it again
@@ -28,16 +30,19 @@ export type {
 } from "./claims.js";
 export { Quorate } from "./client.js";
 export type { Options, ProducerOptions } from "./client.js";
-export type { Cursor, CursorMode, CursorSettings, Hold, Place } from "./cursors.js";
+export type { Cursor, CursorJobs, CursorMode, CursorSettings, Hold, Place } from "./cursors.js";
 export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
 export type { Change, FollowOptions } from "./follow.js";
+export type { Lock } from "./lock.js";
+export type { LockOptions, TryLockOptions } from "./lock-request.js";
 export type { AvailableLogs, Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits } from "./logs.js";
 export { partitionFor } from "./partitioner.js";
 export type { Freshness, LogState, Page, ReadOptions, Start } from "./read.js";
 export { withKey } from "./records.js";
 export type { Content, Header, LogRecord, NewHeaders, NewRecord, RecordDetails, Ttl, Value } from "./records.js";
+export type { RetryDelay } from "./retry-delay.js";
 export type { DeletedRows, DeletePrefixOptions, Found, FoundMany, GetOptions, Row } from "./rows.js";
 export type { ScanOptions } from "./scan.js";
 export type { Table, WriteOptions } from "./table.js";

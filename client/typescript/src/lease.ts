@@ -1,5 +1,6 @@
 import type { Acknowledgement, Claimed } from "./claims.js";
 import { isKind, QuorateError } from "./errors.js";
+import { type Claim, type JobRules, Progress } from "./progress.js";
 import type { Content } from "./records.js";
 import type { Span } from "./tail.js";
 
@@ -9,9 +10,17 @@ const LINGER_MS = 20;
 /** The maximum number of spans in one acknowledgement. */
 const MAX_SPANS = 200;
 
+/** Records that are given back. */
+interface Back extends Span {
+  delayMs: number;
+  /** This claim does not count as a delivery of them. */
+  untried: boolean;
+}
+
 /** What a lease needs from its worker. */
 export interface Holder {
   leaseMs: number;
+  jobs: JobRules;
   acknowledge: (acknowledgement: Acknowledgement) => Promise<unknown>;
   /** Called once: without an error if the claim was finished or given back. */
   ended: (lease: Lease, error?: unknown) => void;
@@ -21,6 +30,9 @@ export interface Holder {
 export class Lease {
   readonly id: { claim: number; incarnation: string };
   readonly isOrdered: boolean;
+  /** Whether records can be given back without using an attempt. */
+  readonly takesUntried: boolean;
+  readonly progress: Progress;
   /** Why the claim was lost. */
   lost: QuorateError | undefined;
   /** The program has not been given the records from this offset on. */
@@ -36,12 +48,14 @@ export class Lease {
   #doneTo = 0;
   /** What has not been sent yet. */
   #done: Span[] = [];
-  #back: { offset: number; delayMs: number }[] = [];
+  #back: Back[] = [];
   #state: Content | undefined;
   #sending: Promise<void> = Promise.resolve();
   #lingering: ReturnType<typeof setTimeout> | undefined;
   #renewal: ReturnType<typeof setTimeout> | undefined;
   #ended = false;
+  /** Ordered: why the claim is lost once its overdue record has been given back. */
+  #timedOut: QuorateError | undefined;
   /** Wakes the caller of `untilSettled`. */
   #changed: (() => void) | undefined;
 
@@ -55,6 +69,16 @@ export class Lease {
         this.#held.add(offset);
       }
     }
+    this.takesUntried = claimed.takesUntried === true;
+    const own: Claim = {
+      holds: (offset) => this.holds(offset),
+      giveBackUntried: (offset) => { this.giveBack(offset, 0, { untried: true }); },
+      giveBackOverdue: (offset, delayMs, why) => {
+        this.giveBack(offset, delayMs);
+        this.#timedOut ??= this.isOrdered ? why : undefined;
+      },
+    };
+    this.progress = new Progress(own, holder.jobs, this.takesUntried && !this.isOrdered ? this.#held : undefined);
     this.#scheduleRenewal();
   }
 
@@ -69,7 +93,7 @@ export class Lease {
       return !this.#ended && this.#held.has(offset);
     }
     // Giving a record back ends the claim. Until that is sent, earlier records can still be acknowledged.
-    const end = this.over.aborted ? (this.#back[0]?.offset ?? 0) : Infinity;
+    const end = this.over.aborted ? (this.#back[0]?.fromOffset ?? 0) : Infinity;
     return offset >= this.#doneTo && offset < end;
   }
 
@@ -88,13 +112,19 @@ export class Lease {
     }
   }
 
-  giveBack(offset: number, delayMs: number): void {
+  giveBack(offset: number, delayMs: number, { untried = false } = {}): void {
     if (this.holds(offset)) {
+      const back = { fromOffset: offset, toOffset: offset + 1, delayMs, untried };
       if (this.isOrdered) {
-        this.#back = [{ offset, delayMs }];
+        this.#back = [back];
         this.#over.abort();
       } else {
-        this.#back.push({ offset, delayMs });
+        const last = this.#back.at(-1);
+        if (last?.toOffset === offset && isAlike(last, back)) {
+          last.toOffset++;
+        } else {
+          this.#back.push(back);
+        }
         this.#held.delete(offset);
       }
       this.#sendSoon();
@@ -144,6 +174,7 @@ export class Lease {
       clearTimeout(this.#lingering);
       clearTimeout(this.#renewal);
       this.#over.abort();
+      this.progress.end(this.lost);
       this.#changed?.();
       this.#holder.ended(this, error);
     }
@@ -155,28 +186,35 @@ export class Lease {
     }
     const isFinished = this.isOrdered ? this.over.aborted : this.#held.size === 0;
     if (isFinished) {
-      this.end();
+      this.end(this.#timedOut);
     }
   }
 
   async #sendOne(): Promise<void> {
     // On an ordered cursor, the last record acknowledges all earlier ones.
     const done = this.isOrdered ? this.#done.splice(0).slice(-1) : this.#done.splice(0, MAX_SPANS);
-    const delayMs = this.#back[0]?.delayMs ?? 0;
-    const otherDelay = this.#back.findIndex((back) => back.delayMs !== delayMs);
-    const back = this.#back.splice(0, Math.min(otherDelay < 0 ? Infinity : otherDelay, MAX_SPANS));
+    const { delayMs = 0, untried = false } = this.#back[0] ?? {};
+    const other = this.#back.findIndex((back) => !isAlike(back, { delayMs, untried }));
+    const back = this.#back.splice(0, Math.min(other < 0 ? Infinity : other, MAX_SPANS));
     // The state must not be stored ahead of the records that it describes.
     const state = this.#done.length === 0 ? this.#state : undefined;
     try {
       await this.#holder.acknowledge({
         ...this.id,
         done,
-        back: back.map(({ offset }) => offset),
+        back: back.map(({ fromOffset, toOffset }) => ({ fromOffset, toOffset })),
         delayMs,
+        untried,
         leaseMs: this.#holder.leaseMs,
         ...(state === undefined ? {} : { state }),
       });
     } catch (error) {
+      if (untried && isKind(error, "INVALID")) {
+        // An older gateway than the claim's has answered. Using an attempt does less harm than ending the worker.
+        this.#done = [...done, ...this.#done];
+        this.#back = [...back.map((one) => ({ ...one, untried: false })), ...this.#back];
+        return;
+      }
       if (!(error instanceof QuorateError && error.problem.retryable)) {
         this.end(error);
         return;
@@ -217,6 +255,11 @@ export class Lease {
     // What failed stays pending, for the next renewal or for a flush that reports the error.
     this.flush(renew).catch(() => { this.#scheduleRenewal(); });
   }
+}
+
+/** Whether one acknowledgement can give both back. */
+function isAlike(one: Back, other: Omit<Back, keyof Span>): boolean {
+  return one.delayMs === other.delayMs && one.untried === other.untried;
 }
 
 /** Whether an error means that a claim is gone: another worker has taken over, or the cursor was moved or deleted. */

@@ -143,7 +143,7 @@ export async function listAvailableLogs(transport: Transport, prefix: string): P
   }
 }
 
-export async function putLog(transport: Transport, log: string, settings: LogSettings): Promise<Log> {
+export async function putLog(transport: Transport, log: string, settings: LogSettings, signal?: AbortSignal): Promise<Log> {
   const body = toSnake("the settings of a log", settings, ["readLevel", "retention", "table"]);
   if (settings.table !== undefined) {
     body["table"] = toSnake("the limits of a table", settings.table, ["maxBytes", "keepDeletionsMs", "defaultTtlMs"]);
@@ -151,7 +151,7 @@ export async function putLog(transport: Transport, log: string, settings: LogSet
   if (settings.retention !== undefined && settings.retention !== null) {
     body["retention"] = toSnake("the retention", settings.retention, LIMITS);
   }
-  return toLog(await callJson(transport, { method: "PUT", path: logPath(log), repeatable: true }, body));
+  return toLog(await callJson(transport, { method: "PUT", path: logPath(log), repeatable: true, signal }, body));
 }
 
 export async function updateRetention(transport: Transport, log: string, limits: Retention): Promise<Log> {
@@ -164,9 +164,9 @@ export async function deleteLog(transport: Transport, log: string, incarnation: 
   await call(transport, { method: "DELETE", path: logPath(log), headers, repeatable: false }, () => Promise.resolve());
 }
 
-export async function fence(transport: Transport, log: string, options: FenceOptions): Promise<Fenced> {
+export async function fence(transport: Transport, log: string, options: FenceOptions, signal?: AbortSignal): Promise<Fenced> {
   checkFields("the options of fence", options, ["minEpoch", "incarnation"]);
-  const request = post(`${logPath(log)}/fence`, options.incarnation);
+  const request = { ...post(`${logPath(log)}/fence`, options.incarnation), signal };
   return camel(await callJson(transport, request, { min_epoch: options.minEpoch })) as Fenced;
 }
 

@@ -13,7 +13,7 @@ import { Worker } from "./worker.js";
 import { checkOptions, type WorkerOptions } from "./worker-options.js";
 
 /** Settings of a topic's worker. Its dead-letter log may be in any group. */
-export interface TopicWorkerOptions extends Omit<WorkerOptions, "shared" | "start"> {
+export interface TopicWorkerOptions extends Omit<WorkerOptions, "shared" | "start" | "onFull"> {
   /** Where a new group starts. Default: `"oldest"`. Partitions that are added later start at their oldest record. */
   start?: "oldest" | "end";
 }
@@ -104,6 +104,7 @@ export class TopicWorker implements AsyncIterable<Delivery> {
       for (const [delivery, end] of this.#offers) {
         end(true);
         if (!delivery.lost) {
+          delivery.handOver();
           return delivery;
         }
       }

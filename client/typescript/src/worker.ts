@@ -74,6 +74,8 @@ export class Worker implements AsyncIterable<Delivery> {
   /** An error in the background, which ends the worker. */
   #failed: { error: unknown } | undefined;
   #closed: Promise<void> | undefined;
+  /** That the cursor is full has been reported, and no new records have been claimed since. */
+  #isFull = false;
   #deadLetters = 0;
   #state: Content = "";
 
@@ -96,6 +98,11 @@ export class Worker implements AsyncIterable<Delivery> {
     this.#leaseMs = options.leaseMs ?? 30_000;
     this.#holder = {
       leaseMs: this.#leaseMs,
+      jobs: {
+        retryDelay: { ...options.retryDelay },
+        timeoutMs: options.jobTimeoutMs,
+        timedOut: (record) => { this.#notify(options.onJobTimeout, record); },
+      },
       acknowledge: (acknowledgement) => acknowledge(this.#transport, log, cursor, acknowledgement),
       ended: (lease, error) => { this.#ended(lease, error); },
     };
@@ -104,6 +111,7 @@ export class Worker implements AsyncIterable<Delivery> {
       partition: share?.partition ?? 0,
       leaseMs: this.#leaseMs,
       attempts: options.deadLetter?.attempts ?? Infinity,
+      backsOff: options.retryDelay !== undefined,
       stopping: this.#stopping.signal,
       append: (parts, done) => atomic.append(this.#transport, parts, { acknowledgements: [{ log, cursor, ...done }] }),
       move: (lease, offset, attempts, error) => this.#move(lease, offset, attempts, error),
@@ -292,6 +300,7 @@ export class Worker implements AsyncIterable<Delivery> {
     this.#claiming = false;
     this.#state = claimed.state;
     this.#missed.claimed(claimed.missed);
+    this.#noteFull(claimed);
     claimed.deadLetters.forEach((moved) => { this.#moved(moved); });
     if (claimed.claim === null) {
       return [claimed, undefined];
@@ -301,6 +310,14 @@ export class Worker implements AsyncIterable<Delivery> {
     this.#leases.add(lease);
     lease.settled(claimed.deadLetters.map(({ offset }) => offset));
     return [claimed, lease];
+  }
+
+  #noteFull({ full = false, handed }: Claimed): void {
+    if (full && !this.#isFull) {
+      this.#notify(this.#options.onFull, undefined);
+    }
+    const hasNewRecords = handed.some(({ deliveries }) => deliveries === 1);
+    this.#isFull = full || (this.#isFull && !hasNewRecords);
   }
 
   async *#runPartition({ turns }: Share): AsyncGenerator<Delivery, void, void> {
@@ -393,7 +410,8 @@ export class Worker implements AsyncIterable<Delivery> {
       }
     }
     if (delivered.size > 0) {
-      this.#size.worked(delivered.size, performance.now() - began);
+      const kept = [...delivered].filter((offset) => !lease.progress.wasReturned(offset));
+      this.#size.worked(Math.max(kept.length, 1), performance.now() - began);
     }
   }
 
@@ -406,7 +424,12 @@ export class Worker implements AsyncIterable<Delivery> {
     const live = records.filter(({ offset }) => lease.holds(offset));
     if (live.length > 0) {
       this.#stopping.signal.throwIfAborted();
-      yield new Delivery(this.#source, lease, live);
+      const delivery = new Delivery(this.#source, lease, live);
+      // The delivery of a partition first waits in the worker of its topic.
+      if (!this.#share) {
+        delivery.handOver();
+      }
+      yield delivery;
     }
   }
 
@@ -432,7 +455,11 @@ export class Worker implements AsyncIterable<Delivery> {
     }
   }
 
-  async #move(lease: Lease, offset: number, attempts: number, message: string): Promise<Failed> {
+  #move(lease: Lease, offset: number, attempts: number, message: string): Promise<Failed> {
+    return lease.progress.whileSettling([offset], () => this.#sendMove(lease, offset, attempts, message));
+  }
+
+  async #sendMove(lease: Lease, offset: number, attempts: number, message: string): Promise<Failed> {
     await lease.flush();
     const log = this.#options.deadLetter?.log;
     if (log === undefined || !lease.holds(offset)) {

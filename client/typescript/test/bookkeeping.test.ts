@@ -4,6 +4,7 @@ import { it } from "node:test";
 import { ClaimSize } from "../src/claim-size.js";
 import type { Missed } from "../src/index.js";
 import { MissedRecords } from "../src/missed.js";
+import { delayAfter } from "../src/retry-delay.js";
 
 /** The sizes after each of `claims` full claims. */
 function sizes(size: ClaimSize, claims: number, ms: (records: number) => number): number[] {
@@ -28,6 +29,14 @@ it("grows claims that have a fixed cost, until the records become slow", () => {
   const size = new ClaimSize();
   assert.deepEqual(sizes(size, 12, () => 1000).slice(-5), [256, 512, 1000, 1000, 1000]);
   assert.deepEqual(sizes(size, 1, (records) => 1000 * records), [1]);
+});
+
+it("doubles retry delays, and keeps them within their limits", () => {
+  const seconds = (jitter: number): number[] =>
+    [1, 2, 3, 4, 5, 2 ** 32].map((attempts) => delayAfter({ firstMs: 2000, longestMs: 30_000 }, attempts, jitter) / 1000);
+  assert.deepEqual([seconds(0), seconds(1)], [[2, 4, 8, 16, 20, 20], [3, 6, 12, 24, 30, 30]]);
+  assert.deepEqual([delayAfter({}, 1, 0), delayAfter({}, 99, 1)], [1000, 300_000]);
+  assert.deepEqual([0, 7].map((ms) => delayAfter({ firstMs: ms, longestMs: ms }, 9999, 0.7)), [0, 7]);
 });
 
 it("reports missed records once, although claims repeat them", () => {

@@ -7,6 +7,8 @@ import { type NewRecord, Quorate } from "../src/index.js";
 import { calls } from "./calls.js";
 import { rejects } from "./expect.js";
 import { fakeGateway } from "./fake.js";
+import { jobs } from "./jobs.js";
+import { locks } from "./locks.js";
 import { unreliable } from "./network.js";
 import { programs } from "./programs.js";
 import { queue } from "./queue.js";
@@ -33,6 +35,8 @@ for (const kind of ["fake", "real"] as const) {
       calls(quorate, url);
       tables(real);
       workers(real);
+      jobs(real);
+      locks(real);
       queue(real);
       topics(real);
     }

@@ -37,3 +37,18 @@ export function unreliable(to: typeof fetch, losses: Losses): typeof fetch {
     return new Response(answer.body.pipeThrough(breaking), { status: answer.status, headers: answer.headers });
   };
 }
+
+/** The JSON of a request or an answer. */
+export type Body = Record<string, unknown>;
+
+/** A `fetch` that passes the requests whose path ends with `what` through `handle`. */
+export function intercepting(
+  what: string,
+  handle: (body: Body, send: () => Promise<Response>, signal: AbortSignal) => Promise<Response>,
+): typeof fetch {
+  return async (input, init) => {
+    const request = new Request(input, init);
+    const send = (): Promise<Response> => fetch(input, init);
+    return new URL(request.url).pathname.endsWith(what) ? handle((await request.json()) as Body, send, request.signal) : send();
+  };
+}

@@ -38,7 +38,8 @@ export function programs(real: RealGateway): void {
     const running = start(`import { Quorate, withKey } from "quorate";
       const quorate = new Quorate("http://127.0.0.1:7180");
       const send = (value) => { if (value === "bad") throw new Error("no address"); };
-      ${others.join("").replace("5_000", "0")}`);
+      const migrate = (token, { signal }) => signal.throwIfAborted();
+      ${others.join("").replace("5_000", "5")}`);
     const exited = once(running, "exit");
     try {
       await until("the worker runs", () => quorate.cursor("{mail}/jobs", "senders").then(() => true, () => running.exitCode !== null));
