@@ -3,7 +3,7 @@
     python make_sync.py            # writes the files
     python make_sync.py --check    # fails if one of them is outdated
 
-Only `_wait.py` is written by hand for both. Needs ruff.
+Only `_wait.py` is written by hand for both, and `_interruption.py` is for asyncio alone. Needs ruff.
 """
 
 from __future__ import annotations
@@ -14,11 +14,12 @@ import sys
 from pathlib import Path
 
 PACKAGE = Path(__file__).parent / "python" / "quorate"
-BY_HAND = "_wait.py"
+NOT_MADE = ("_interruption.py", "_wait.py")
 
 # In this order.
 CHANGES = [
     (r"(?ms)^ *# asyncio only$.*?^ *# end\n", ""),
+    (r"(?m)^ *- `cancel_on_loss`.*\n", ""),
     (r"\basync (def|for|with)\b", r"\1"),
     (r"\bawait ", ""),
     (r"__a(enter|exit|iter|next)__", r"__\1__"),
@@ -47,7 +48,7 @@ def main() -> None:
     outdated = []
     for source in sorted((PACKAGE / "aio").glob("*.py")):
         made = PACKAGE / "sync" / source.name
-        if source.name == BY_HAND:
+        if source.name in NOT_MADE:
             continue
         text = "# Made by make_sync.py. Change the file of the same name in aio.\n" + made_from(source.read_text())
         if made.exists() and made.read_text() == text:

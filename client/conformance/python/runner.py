@@ -9,12 +9,12 @@ import sys
 import uuid
 from collections.abc import Awaitable
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 from lock import with_lock
 from tables import call_table, copy
 from topics import call_topic
+from workers import work
 
 import quorate
 
@@ -152,34 +152,6 @@ async def consume(client: quorate.Client, command: Json) -> Json:
             if values[-1].decode() == command["until"]:
                 break
     return {}
-
-
-async def work(client: quorate.Client, command: Json) -> Json:
-    """Acknowledges or fails each record, until `count` of them are done or dead letters."""
-    done: list[str] = []
-    dead: list[quorate.DeadLetter] = []
-    of_log = partial(client.consume, shared=command.get("shared", False))
-    async with (client.consume_topic if command.get("topic") else of_log)(
-        command["log"],
-        command["cursor"],
-        dead_letter=(command["attempts"], command["to"]),
-        on_dead_letter=dead.append,
-    ) as deliveries:
-        while len(done) + len(dead) < command["count"]:
-            delivery = await anext(deliveries)
-            for record in delivery:
-                value = record.value.decode()
-                if value in command.get("fail", []):
-                    await delivery.fail(record, f"cannot process {value}")
-                else:
-                    delivery.done(record)
-                    done.append(value)
-    letters = await client.read(command["to"]).collect()
-    return {
-        "done": done,
-        "dead": [{"offset": letter.offset, "attempts": letter.attempts, "error": letter.error} for letter in dead],
-        "letters": [{name: value.decode() for name, value in letter.headers} for letter in letters],
-    }
 
 
 async def main() -> None:

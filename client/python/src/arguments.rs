@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use pyo3::{
-    exceptions::{PyOverflowError, PyTypeError},
+    exceptions::{PyAttributeError, PyOverflowError, PyTypeError},
     prelude::*,
     types::PyString,
 };
 use quorate_client::{
     AckLevel, AppendOptions, AppendPart, Consistency, CursorMode, CursorPlace, Level, NotHex,
-    OnFull, OnUnmet, ProducerId, Retention, RetentionPolicy, Route,
+    OnFull, OnUnmet, ProducerId, Retention, RetentionPolicy, RetryDelay, Route,
 };
 
 use crate::{failure::Failure, packing::pack, results::Position};
@@ -63,6 +63,23 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Seconds {
     }
 }
 
+/// A `quorate.RetryDelay`.
+pub struct Backoff(pub RetryDelay);
+
+impl<'a, 'py> FromPyObject<'a, 'py> for Backoff {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
+        let (Ok(first), Ok(longest)) = (object.getattr("first"), object.getattr("longest")) else {
+            return Err(PyTypeError::new_err(format!(
+                "a retry delay is quorate.RetryDelay(first, longest), not {object:?}"
+            )));
+        };
+        let delay = RetryDelay::new(first.extract::<Seconds>()?.0, longest.extract::<Seconds>()?.0);
+        Ok(Self(delay.map_err(Failure::Sdk)?))
+    }
+}
+
 /// The id of a producer: 32 hex digits, with or without the hyphens of a UUID.
 #[derive(Clone, Copy)]
 pub struct Id(pub ProducerId);
@@ -98,9 +115,7 @@ impl<'a, 'py> FromPyObject<'a, 'py> for ReadLevel {
         let seconds = object.getattr("seconds").and_then(|seconds| seconds.extract::<Seconds>());
         match seconds {
             Ok(Seconds(bound)) => Ok(Self(Level::Bounded(bound))),
-            Err(error)
-                if error.is_instance_of::<pyo3::exceptions::PyAttributeError>(object.py()) =>
-            {
+            Err(error) if error.is_instance_of::<PyAttributeError>(object.py()) => {
                 Err(PyTypeError::new_err(format!(
                     "a level is 'linearizable', 'eventual' or quorate.Bounded(seconds), not {object:?}"
                 )))

@@ -1,7 +1,7 @@
 //! Records that were read. They are decoded in tasks of the runtime, and copied into Python's
 //! `bytes` when Python takes them: a slice would keep its whole batch in memory.
 
-use std::vec;
+use std::{sync::Arc, vec};
 
 use bytes::Bytes;
 use pyo3::{
@@ -9,6 +9,8 @@ use pyo3::{
     types::{PyBytes, PyIterator, PyList},
 };
 use quorate_client::{ProducerId, ReadBatch, RecordDetails};
+
+use crate::begun::Begun;
 
 /// A record that was read.
 #[pyclass(frozen, module = "quorate")]
@@ -142,26 +144,54 @@ impl Taken {
 pub struct Batch {
     records: Vec<Taken>,
     origin: Origin,
+    /// Only in a delivery.
+    begun: Option<Arc<Begun>>,
 }
 
 impl From<Decoded> for Batch {
     fn from(decoded: Decoded) -> Self {
         let Decoded { records, origin, .. } = decoded;
-        Self { records: records.collect(), origin }
+        Self { records: records.collect(), origin, begun: None }
     }
 }
 
 impl Batch {
-    /// Batches are never empty.
+    pub fn of_delivery(decoded: Decoded, begun: Arc<Begun>) -> Self {
+        Self { begun: Some(begun), ..decoded.into() }
+    }
+
+    /// `records` is never empty.
     fn first(&self) -> &quorate_client::ReadRecord {
         &self.records[0].read
+    }
+
+    /// The records, without those that are known to have gone to other workers.
+    fn kept(&self) -> &[Taken] {
+        match &self.begun {
+            Some(begun) => &self.records[..(begun.end() - self.first_offset()) as usize],
+            None => &self.records,
+        }
+    }
+
+    /// The records, for a program that takes them all at once.
+    fn begin_all(&self) -> &[Taken] {
+        if let Some(begun) = &self.begun {
+            begun.all();
+        }
+        self.kept()
+    }
+
+    /// One record, for a loop that has begun it.
+    pub fn record(&self, py: Python<'_>, offset: u64) -> Option<ReadRecord> {
+        let taken = self.kept().get((offset - self.first_offset()) as usize)?;
+        Some(taken.clone().into_record(py))
     }
 }
 
 #[pymethods]
 impl Batch {
     fn __len__(&self) -> usize {
-        self.records.len()
+        self.kept().len()
     }
 
     fn __iter__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyIterator>> {
@@ -169,13 +199,13 @@ impl Batch {
     }
 
     #[getter]
-    fn first_offset(&self) -> u64 {
+    pub fn first_offset(&self) -> u64 {
         self.first().offset
     }
 
     #[getter]
     fn next_offset(&self) -> u64 {
-        self.first().offset + self.records.len() as u64
+        self.first().offset + self.kept().len() as u64
     }
 
     #[getter]
@@ -194,11 +224,12 @@ impl Batch {
     }
 
     fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        PyList::new(py, self.records.iter().map(|taken| PyBytes::new(py, &taken.read.record.value)))
+        let records = self.begin_all().iter();
+        PyList::new(py, records.map(|taken| PyBytes::new(py, &taken.read.record.value)))
     }
 
     fn records<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        let records = self.records.iter().map(|taken| taken.clone().into_record(py));
+        let records = self.begin_all().iter().map(|taken| taken.clone().into_record(py));
         let records = records.map(|record| Bound::new(py, record)).collect::<PyResult<Vec<_>>>()?;
         PyList::new(py, records)
     }

@@ -18,13 +18,14 @@ use quorate_client::{
 
 use crate::{
     arguments::{
-        Id, Limits, Number, Place, ReadLevel, Seconds, ack, conditions, consistency, count, mode,
-        part, plain, route,
+        Backoff, Id, Limits, Number, Place, ReadLevel, Seconds, ack, conditions, consistency,
+        count, mode, part, plain, route,
     },
     claims::{self, Claimed},
     consumer::Consumer,
     failure::Failure,
     feed::{Feed, Plan},
+    lock::Lock,
     packing::pack,
     pending::Pending,
     process::{Owned, Process},
@@ -378,6 +379,8 @@ impl Client {
         dead_letter: Option<(Number, String)>,
         start: Place,
         is_topic: bool,
+        retry_delay: Option<Backoff>,
+        job_timeout: Option<Seconds>,
     ) -> PyResult<Consumer> {
         if lease.0 < MIN_LEASE {
             return Err(Failure::Invalid("a lease is at least a second".to_owned()).into());
@@ -397,10 +400,35 @@ impl Client {
         if let Some((after, log)) = dead_letter {
             consume = consume.dead_letter(count("the number of deliveries", after)?, &log);
         }
+        if let Some(Backoff(delay)) = retry_delay {
+            consume = consume.retry_delay(delay);
+        }
+        let job_timeout = job_timeout.map(|limit| limit.0);
+        if let Some(limit) = job_timeout {
+            // The SDK would refuse it only when the consumer opens.
+            if limit.is_zero() {
+                return Err(Failure::Invalid("job_timeout must be above zero".to_owned()).into());
+            }
+            consume = consume.job_timeout(limit);
+        }
         let (consumer, shared) = Consumer::new(consume, !shared, self.sdk()?.timeout());
+        shared.state().job_timeout = job_timeout;
         shared.state().is_topic = is_topic;
         add(&self.work.get()?.consumers, &shared);
         Ok(consumer)
+    }
+
+    fn lock(
+        &self,
+        name: &str,
+        lease: Seconds,
+        wait: Option<Seconds>,
+        holder: &str,
+    ) -> PyResult<Lock> {
+        let request = self.sdk()?.lock(name).lease(lease.0).holder(holder);
+        let (lock, shared) = Lock::new(request, wait.map_or(Duration::MAX, |wait| wait.0));
+        add(&self.work.get()?.locks, &shared);
+        Ok(lock)
     }
 
     fn claim(

@@ -4,7 +4,7 @@ use pyo3::{
     prelude::*,
     types::{PyBytes, PyDict},
 };
-use quorate_client::{Effect, Error, ErrorKind, OutboxError};
+use quorate_client::{Effect, Error, ErrorKind, LockHolder, OutboxError};
 
 /// Why a call failed.
 #[derive(Clone, Debug)]
@@ -13,6 +13,8 @@ pub enum Failure {
     Sdk(Error),
     /// An outbox says why.
     Outbox(OutboxError),
+    /// Another program holds the lock.
+    Taken(LockHolder),
     /// An argument is out of range. `MESSAGE`
     Invalid(String),
     /// The client, or what it has opened, was closed.
@@ -50,6 +52,7 @@ impl Failure {
         let error = match self {
             Self::Sdk(error) => of_sdk(py, error),
             Self::Outbox(error) => of_outbox(py, error),
+            Self::Taken(holder) => of_holder(py, holder),
             Self::Invalid(message) => of_binding(py, "Invalid", message),
             Self::Closed(what) => of_binding(py, "Closed", &format!("the {what} was closed")),
             Self::Forked => of_binding(
@@ -100,6 +103,15 @@ fn from_sdk(
 ) -> PyResult<PyErr> {
     let errors = py.import("quorate.errors")?;
     Ok(PyErr::from_value(errors.call_method1("from_sdk", (message, kind.name(), fields))?))
+}
+
+fn of_holder(py: Python<'_>, holder: &LockHolder) -> PyResult<PyErr> {
+    let name = holder.name.as_deref().filter(|name| !name.is_empty());
+    let message = format!("the lock is held by {}", name.unwrap_or("another program"));
+    let error = py.import("quorate.errors")?.call_method1("LockTaken", (message,))?;
+    error.setattr("holder", name)?;
+    error.setattr("token", holder.token)?;
+    Ok(PyErr::from_value(error))
 }
 
 fn of_outbox(py: Python<'_>, error: &OutboxError) -> PyResult<PyErr> {

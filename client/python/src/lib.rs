@@ -11,19 +11,22 @@
 //! | `pending`, `event_loop` | results on their way, to threads that block and to asyncio |
 //! | `client`, `work` | the client and its single calls; what it delivers before it closes |
 //! | `claims` | plain claims and acknowledgements |
-//! | `producer`, `topic_producer`, `feed`, `consumer`, `session`, `merged`, `outbox`, `table` | what a client opens |
+//! | `producer`, `topic_producer`, `feed`, `consumer`, `session`, `merged`, `outbox`, `table`, `lock` | what a client opens |
+//! | `begun` | which records of a delivery Python has begun |
 //! | `record`, `packing`, `arguments`, `site` | from Python's values to the SDK's |
 //! | `results`, `batch`, `failure` | from the SDK's values and errors to Python's |
 //! | `log` | the SDK's log, for Python's `logging` |
 
 mod arguments;
 mod batch;
+mod begun;
 mod claims;
 mod client;
 mod consumer;
 mod event_loop;
 mod failure;
 mod feed;
+mod lock;
 mod log;
 mod merged;
 mod outbox;
@@ -46,9 +49,10 @@ mod _native {
     use super::{
         batch::{Batch, ReadRecord},
         client::Client,
-        consumer::{Consumer, Delivery},
+        consumer::{Consumer, Delivery, Jobs},
         event_loop::Loop,
         feed::Feed,
+        lock::Lock,
         log::{end_log, next_log},
         merged::{Seen, View},
         outbox::{Outbox, Staged},

@@ -120,6 +120,11 @@ impl<T> Owned<T> {
     pub fn get(&self) -> Result<&T, Failure> {
         self.value.as_ref().filter(|_| self.process == id()).ok_or(Failure::Forked)
     }
+
+    /// The same, to change it.
+    pub fn get_mut(&mut self) -> Result<&mut T, Failure> {
+        self.value.as_mut().filter(|_| self.process == id()).ok_or(Failure::Forked)
+    }
 }
 
 impl<T> Drop for Owned<T> {

@@ -332,6 +332,17 @@ impl ToPython for CursorInfo {
                 CursorHold { max_bytes: hold.max_bytes, max_age: seconds(hold.max_age_ms) }
             )
         });
+        let jobs = self.jobs.as_ref().map(|jobs| {
+            dataclass!(
+                py,
+                CursorJobs {
+                    ready: jobs.ready,
+                    running: jobs.running,
+                    delayed: jobs.delayed,
+                    full: jobs.full,
+                }
+            )
+        });
         dataclass!(
             py,
             CursorInfo {
@@ -347,6 +358,7 @@ impl ToPython for CursorInfo {
                 missed_records: self.missed_records,
                 dead_letters: self.dead_letters,
                 dead_letter_log: Some(&self.dead_letter_log).filter(|log| !log.is_empty()),
+                jobs: jobs.transpose()?,
             }
         )
     }

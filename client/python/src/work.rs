@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, Weak, atomic::AtomicBool};
 
 use tokio::sync::watch;
 
-use crate::{consumer, producer::Opening, topic_producer};
+use crate::{consumer, lock, producer::Opening, topic_producer};
 
 /// What a client has to deliver before it is closed. Shared with its variants.
 #[derive(Default)]
@@ -15,6 +15,7 @@ pub struct Work {
     pub producers: Mutex<Vec<Weak<Opening>>>,
     pub topic_producers: Mutex<Vec<Weak<topic_producer::Opening>>>,
     pub consumers: Mutex<Vec<Weak<consumer::Shared>>>,
+    pub locks: Mutex<Vec<Weak<lock::Shared>>>,
 }
 
 /// Adds to `all`, and forgets those that are gone.
@@ -47,6 +48,9 @@ impl Work {
     }
 
     pub async fn deliver(&self) {
+        let locks = self.locks.lock().expect("nothing panics while holding it").clone();
+        let locks: Vec<_> = locks.iter().filter_map(Weak::upgrade).collect();
+        locks.iter().for_each(|lock| lock.stop_waiting());
         // It fails only without a sender, and `self` is one.
         let _ = self.appends.subscribe().wait_for(|appends| *appends == 0).await;
         let producers = self.producers.lock().expect("nothing panics while holding it").clone();
@@ -63,6 +67,9 @@ impl Work {
         for consumer in self.consumers() {
             // What does not arrive is delivered again.
             let _ = consumer.close().await;
+        }
+        for lock in locks {
+            lock.released().await;
         }
     }
 }

@@ -48,6 +48,15 @@ CASES: dict[str, tuple[Callable[[Any], object], type[Exception], str]] = {
     "no records to work on": (lambda c: c.consume("l", "c", max_records=0), quorate.Invalid, "max_records is from 1"),
     "a dead letter at once": (lambda c: c.consume("l", "c", dead_letter=(0, "d")), quorate.Invalid, "from 1"),
     "a list as a callback": (lambda c: c.consume("l", "c", on_missed=[]), TypeError, "on_missed must be a function"),
+    "no time for a job": (lambda c: c.consume("l", "c", job_timeout=0), quorate.Invalid, "above zero"),
+    "a number as a retry delay": (lambda c: c.consume("l", "c", retry_delay=5), TypeError, "quorate.RetryDelay"),
+    "a retry after days": (
+        lambda c: c.consume("l", "c", retry_delay=quorate.RetryDelay(1, 90_000)),
+        quorate.Invalid,
+        "24 hours",
+    ),
+    "a lock without a lease": (lambda c: c.lock("l", lease=0).__enter__(), quorate.Invalid, "between 1 ms"),
+    "a wait into the past": (lambda c: c.lock("l", wait=-1), quorate.Invalid, "time span"),
     "an unknown mode": (lambda c: c.claim("l", "c", create="both"), quorate.Invalid, "'ordered', 'shared' or None"),
     "a short attempt": (lambda c: c.claim("l", "c", attempt="ab"), quorate.Invalid, "an attempt has 32 hex digits"),
     "every other offset": (

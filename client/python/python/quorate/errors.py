@@ -159,6 +159,40 @@ class ClaimLost(Error):
     """
 
 
+class LockTaken(Error):
+    """Another program held the lock for as long as this one was willing to wait."""
+
+    holder: str | None = None
+    """The holder's name, if it has one."""
+    token: int | None = None
+    """The holder's fencing token, if it is known."""
+
+    def __init__(
+        self,
+        message: str = "",
+        kind: Kind = "CONFLICT",
+        effect: Effect = "NONE",
+        retryable: bool = True,
+    ) -> None:
+        super().__init__(message, kind, effect, retryable)
+
+
+class LockLost(Error):
+    """The lock was lost, so another program may hold it soon. `__cause__` has the reason.
+
+    It is no `ClaimLost`, after which a worker may continue.
+    """
+
+    def __init__(
+        self,
+        message: str = "",
+        kind: Kind = "CLAIM_LOST",
+        effect: Effect = "NONE",
+        retryable: bool = False,
+    ) -> None:
+        super().__init__(message, kind, effect, retryable)
+
+
 class Unavailable(Error):
     """There is no quorum, no node can be reached, or the answer was lost."""
 

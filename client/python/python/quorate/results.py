@@ -228,6 +228,17 @@ class Missed:
 
 
 @dataclass(frozen=True)
+class RetryDelay:
+    """How long a failed record waits. The delay doubles with each attempt, and jitter adds up to half.
+
+    No delay is shorter than `first` or longer than `longest` seconds, which is at most a day.
+    """
+
+    first: float
+    longest: float
+
+
+@dataclass(frozen=True)
 class DeadLetter:
     """A record that a worker has moved to its dead-letter log."""
 
@@ -261,6 +272,20 @@ class CursorHold:
 
 
 @dataclass(frozen=True)
+class CursorJobs:
+    """A cursor's unacknowledged records by state. Of an ordered cursor, only the first can be running or delayed."""
+
+    ready: int
+    """A worker can claim them now."""
+    running: int
+    """They are with a worker whose lease has not expired."""
+    delayed: int
+    """They were given back, with a delay that has not passed."""
+    full: bool
+    """The cursor is at one of its limits, and hands out no new records."""
+
+
+@dataclass(frozen=True)
 class CursorInfo:
     """A cursor: a named position in a log."""
 
@@ -285,6 +310,8 @@ class CursorInfo:
     """The number of records that workers have moved to a dead-letter log."""
     dead_letter_log: str | None = None
     """Where the last one was moved."""
+    jobs: CursorJobs | None = None
+    """`None` if the node runs a release before 0.10.0."""
 
 
 @dataclass(frozen=True)

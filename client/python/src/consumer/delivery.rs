@@ -7,15 +7,16 @@ use std::{
 };
 
 use pyo3::prelude::*;
-use quorate_client::{AppendOptions, AppendPart, Missed};
+use quorate_client::{AppendOptions, AppendPart, MAX_DELAY, Missed};
 
 use super::{
-    Consumer, Shared,
-    state::{Arrived, Word, Work},
+    Consumer, Jobs, Shared,
+    state::{Arrived, Verdict, Word, Work},
 };
 use crate::{
     arguments::Seconds,
     batch::{Batch, ReadRecord},
+    begun::Begun,
     failure::Failure,
     packing::pack,
     pending::Pending,
@@ -26,9 +27,7 @@ use crate::{
 /// The cluster refuses more, and a worker whose acknowledgement is refused loses its claim.
 const MAX_STATE_BYTES: usize = 4096;
 
-/// The same.
-const MAX_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
-
+/// The SDK's `give_back` would shorten a longer delay.
 fn checked_delay(Seconds(delay): Seconds) -> Result<Duration, Failure> {
     match delay <= MAX_DELAY {
         true => Ok(delay),
@@ -42,6 +41,7 @@ pub struct Delivery {
     /// Not dropped, and so not closed, before its deliveries.
     consumer: Py<Consumer>,
     work: Arc<Work>,
+    pub(super) begun: Arc<Begun>,
     #[pyo3(get)]
     batch: Py<Batch>,
     #[pyo3(get)]
@@ -55,29 +55,68 @@ impl Delivery {
         Arrived { work, records }: Arrived,
         missed: Option<Missed>,
     ) -> PyResult<Self> {
+        let is_shared = !consumer.get().0.get()?.ordered;
+        let begun = Arc::new(Begun::new(work.delivery.clone(), is_shared));
         Ok(Self {
             consumer: consumer.clone().unbind(),
             deliveries: work.delivery.deliveries,
             work: Arc::new(work),
-            batch: Py::new(consumer.py(), Batch::from(records))?,
+            batch: Py::new(consumer.py(), Batch::of_delivery(records, begun.clone()))?,
+            begun,
             missed,
         })
+    }
+
+    pub(super) fn batch(&self) -> &Batch {
+        self.batch.get()
     }
 
     fn shared(&self) -> Result<&Arc<Shared>, Failure> {
         self.consumer.get().0.get()
     }
 
-    /// The offset of one record, or the offsets of all.
+    /// The offset of one record, or the offsets of all, which then count as begun.
     fn offsets(&self, record: Option<&Bound<'_, ReadRecord>>) -> PyResult<Range<u64>> {
         let all = self.work.delivery.batch.offsets();
-        let Some(record) = record else { return Ok(all) };
+        let Some(record) = record else {
+            self.begun.all();
+            return Ok(all.start..self.begun.end());
+        };
         let offset = record.get().offset();
         if !all.contains(&offset) {
             let message = format!("the record at offset {offset} is not one of this delivery");
             return Err(Failure::Invalid(message).into());
         }
         Ok(offset..offset + 1)
+    }
+
+    /// The same, for records that go back. On an ordered cursor, all later ones go with them.
+    fn offsets_back(&self, record: Option<&Bound<'_, ReadRecord>>) -> PyResult<Range<u64>> {
+        let offsets = self.offsets(record)?;
+        Ok(if self.shared()?.ordered { offsets.start..u64::MAX } else { offsets })
+    }
+
+    /// Whether a loop over the records that began in `round` may go on with the one at `offset`.
+    pub(super) fn goes_on(&self, round: u64, offset: u64) -> bool {
+        // A forked child can still read the records, but knows nothing about the claim.
+        let Ok(shared) = self.shared() else { return true };
+        let lost = self.work.delivery.is_lost();
+        let state = shared.state();
+        let is_back = offset >= self.work.returned.load(Ordering::Relaxed);
+        !lost && !is_back && (state.round == round || offset < state.returned)
+    }
+
+    fn settle_failure(
+        &self,
+        record: &Bound<'_, ReadRecord>,
+        error: String,
+        verdict: Verdict,
+    ) -> PyResult<Pending> {
+        let offset = self.offsets(Some(record))?.start;
+        let work = self.work.clone();
+        Ok(self.shared()?.spawn(record.py(), |shared| async move {
+            shared.fail(&work, offset, &error, verdict).await
+        }))
     }
 }
 
@@ -109,22 +148,11 @@ impl Delivery {
         Ok(self.work.delivery.is_lost())
     }
 
-    /// Counts the returns to an ordered cursor, for `goes_on`. `None` if the records are mere data:
-    /// the consumer is closed, or belongs to the parent of this process.
-    #[getter]
-    fn round(&self) -> Option<u64> {
-        let state = self.shared().ok()?.state();
-        (!state.closed).then_some(state.round)
-    }
-
-    /// Whether a loop over the records that began in `round` may go on with `record`.
-    fn goes_on(&self, round: u64, record: &Bound<'_, ReadRecord>) -> bool {
-        // A forked child can still read the records, but knows nothing about the claim.
-        let Ok(shared) = self.shared() else { return true };
-        let lost = self.work.delivery.is_lost();
-        let state = shared.state();
-        let is_back = record.get().offset() >= self.work.returned.load(Ordering::Relaxed);
-        !lost && !is_back && (state.round == round || record.get().offset() < state.returned)
+    /// Starts a loop. `None` if the records are mere data: the consumer is closed, or belongs to the parent of this
+    /// process.
+    fn jobs(slf: &Bound<'_, Self>) -> Option<Jobs> {
+        let state = slf.get().shared().ok()?.state();
+        (!state.closed).then(|| Jobs::new(slf.clone().unbind(), state.round))
     }
 
     fn attempts(&self, record: &Bound<'_, ReadRecord>) -> PyResult<u32> {
@@ -146,11 +174,28 @@ impl Delivery {
         error: String,
         delay: Seconds,
     ) -> PyResult<Pending> {
-        let (offset, delay) = (self.offsets(Some(record))?.start, checked_delay(delay)?);
-        let work = self.work.clone();
-        Ok(self.shared()?.spawn(record.py(), |shared| async move {
-            shared.fail(&work, offset, &error, delay).await
-        }))
+        self.settle_failure(record, error, Verdict::Fail(checked_delay(delay)?))
+    }
+
+    fn retry(&self, record: &Bound<'_, ReadRecord>, error: String) -> PyResult<Pending> {
+        self.settle_failure(record, error, Verdict::Retry)
+    }
+
+    fn reject(&self, record: &Bound<'_, ReadRecord>, error: String) -> PyResult<Pending> {
+        self.settle_failure(record, error, Verdict::Reject)
+    }
+
+    fn postpone(
+        &self,
+        py: Python<'_>,
+        record: Option<&Bound<'_, ReadRecord>>,
+        delay: Seconds,
+    ) -> PyResult<Pending> {
+        let delay = checked_delay(delay)?;
+        let (offsets, work) = (self.offsets_back(record)?, self.work.clone());
+        let postpone =
+            |shared: Arc<Shared>| async move { shared.postpone(&work, offsets, delay).await };
+        Ok(self.shared()?.spawn(py, postpone))
     }
 
     fn done(&self, py: Python<'_>, record: Option<&Bound<'_, ReadRecord>>) -> PyResult<()> {
@@ -169,10 +214,7 @@ impl Delivery {
         delay: Seconds,
     ) -> PyResult<()> {
         let delay = checked_delay(delay)?;
-        let mut offsets = self.offsets(record)?;
-        if self.shared()?.ordered {
-            offsets.end = u64::MAX;
-        }
+        let offsets = self.offsets_back(record)?;
         let back = self.work.settle(&offsets).into_iter().map(|span| Word::Back(span, delay));
         Ok(self.consumer.get().say(py, &self.work, back.collect())?)
     }
@@ -196,8 +238,9 @@ impl Delivery {
             Ok(AppendPart { log, batch: pack(&records)?, options: AppendOptions::default() })
         };
         let parts = parts.into_iter().map(part).collect::<PyResult<Vec<_>>>();
-        // A loop over a lost delivery stops early and may produce no records. The SDK reports the loss.
-        let parts = if self.lost()? { Vec::new() } else { parts? };
+        // A loop over records that others have taken over may produce no results. The SDK reports the loss.
+        let is_gone = self.offsets(None)?.is_empty() || self.lost()?;
+        let parts = if is_gone { Vec::new() } else { parts? };
         let work = self.work.clone();
         Ok(self.shared()?.spawn(py, |shared| async move { shared.append(&work, parts).await }))
     }

@@ -3,6 +3,7 @@
 //! Python's reports about a delivery are queued at once and forwarded by a task.
 
 mod delivery;
+mod jobs;
 mod shared;
 mod state;
 
@@ -11,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 use pyo3::{prelude::*, types::PyBytes};
 use quorate_client::Consume;
 
-pub use self::{delivery::Delivery, shared::Shared};
+pub use self::{delivery::Delivery, jobs::Jobs, shared::Shared};
 use self::{
     shared::Getting,
     state::{Word, Work},
@@ -90,7 +91,7 @@ impl Consumer {
         Delivery::new(slf, arrived, missed).map(Some)
     }
 
-    /// Takes the next report: the name of a callback, and its argument.
+    /// Takes the next report: the name of a callback, and its arguments.
     fn report(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
         let report = self.0.get()?.state().reports.pop_front();
         report.map(|report| report.to_python(py)).transpose()

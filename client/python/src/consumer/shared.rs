@@ -2,6 +2,7 @@
 
 use std::{
     mem,
+    ops::Range,
     sync::{Arc, Mutex, MutexGuard, Weak, atomic::Ordering},
     time::Duration,
 };
@@ -10,12 +11,16 @@ use pyo3::prelude::*;
 use quorate_client::{AppendPart, Appended, Consume, DeadLetter, Missed, TopicEvent};
 use tokio::sync::watch;
 
-use super::state::{Arrived, Report, State, Word, Work};
+use super::state::{Arrived, Report, State, Verdict, Word, Work};
 use crate::{failure::Failure, pending::Pending, process::Process, results::ToPython};
 
 /// How long an acknowledgement waits before it interrupts a wait for records. That wait may be in the middle of a
 /// claim, which would never finish if every acknowledgement interrupted it.
 const SOON: Duration = Duration::from_secs(1);
+
+/// With a time limit for jobs, an acknowledgement waits at most for the limit divided by this. The SDK counts the job
+/// as running until it arrives.
+const JOB_TIMEOUT_DIVISOR: u32 = 20;
 
 enum Stage {
     Planned(Box<Consume>),
@@ -68,10 +73,11 @@ impl Shared {
                     });
                 }
             };
-            let (missed, moved) = (report.clone(), report.clone());
+            let (missed, moved, full) = (report.clone(), report.clone(), report.clone());
             let plan = plan
                 .on_missed(move |records| missed(Report::Missed(records.clone())))
                 .on_dead_letter(move |letter| moved(Report::DeadLetter(letter.clone())))
+                .on_full(move || full(Report::Full))
                 .on_outage(move |error| report(Report::Outage(error.cloned())));
             Self {
                 ordered,
@@ -163,8 +169,12 @@ impl Shared {
 
     /// Makes sure that Python's reports are forwarded soon.
     pub async fn hear(&self) {
-        // A topic's claims run in tasks of their own, and its next delivery waits for the report.
-        let delay = if self.state().is_topic { Duration::ZERO } else { SOON };
+        let delay = match *self.state() {
+            // A topic's claims run in tasks of their own, and its next delivery waits for the report.
+            State { is_topic: true, .. } => Duration::ZERO,
+            State { job_timeout: Some(limit), .. } => SOON.min(limit / JOB_TIMEOUT_DIVISOR),
+            State { job_timeout: None, .. } => SOON,
+        };
         match tokio::time::timeout(delay, self.stage.lock()).await {
             Ok(mut stage) => self.tell(&mut stage),
             Err(_) => drop(self.enter().await),
@@ -245,13 +255,13 @@ impl Shared {
         Ok(appended)
     }
 
-    /// Moves a record to the dead letters if this was its last attempt, or else gives it back.
+    /// Moves a record to the dead letters, or gives it back.
     pub async fn fail(
         &self,
         work: &Work,
         offset: u64,
         error: &str,
-        delay: Duration,
+        verdict: Verdict,
     ) -> Result<Option<DeadLetter>, Failure> {
         let mut stage = self.enter().await;
         let Stage::Open(consumer) = &mut *stage else { return Err(Failure::Closed("consumer")) };
@@ -262,22 +272,49 @@ impl Shared {
         }
         // After a return, an ordered cursor's claim has ended, and the record comes again anyway.
         let returned = self.ordered && work.round != self.state().round;
-        let moved = match returned {
-            true => None,
-            false => {
-                self.unless_abandoned(consumer.fail(&work.delivery, offset, error, delay)).await?
+        let failing = async {
+            match verdict {
+                Verdict::Fail(delay) => consumer.fail(&work.delivery, offset, error, delay).await,
+                Verdict::Retry => consumer.retry(&work.delivery, offset, error).await,
+                Verdict::Reject => consumer.reject(&work.delivery, offset, error).await,
             }
         };
+        let moved = if returned { None } else { self.unless_abandoned(failing).await? };
         let settled = match (self.ordered, &moved) {
             (false, _) => offset..offset + 1,
             (true, Some(_)) => 0..offset + 1,
             (true, None) => {
-                self.state().allows(work, &Word::Back(offset..u64::MAX, delay));
+                self.state().allows(work, &Word::Back(offset..u64::MAX, Duration::ZERO));
                 offset..u64::MAX
             }
         };
         work.settle(&settled);
         Ok(moved)
+    }
+
+    /// Gives back those of `offsets` that are open, without counting an attempt.
+    pub async fn postpone(
+        &self,
+        work: &Work,
+        offsets: Range<u64>,
+        delay: Duration,
+    ) -> Result<(), Failure> {
+        let mut stage = self.enter().await;
+        let Stage::Open(consumer) = &mut *stage else { return Err(Failure::Closed("consumer")) };
+        // After a return, an ordered cursor's claim has ended, and the records come again anyway.
+        let returned = self.ordered && work.round != self.state().round;
+        if !returned {
+            for open in work.open().iter() {
+                let span = open.start.max(offsets.start)..open.end.min(offsets.end);
+                consumer.postpone(&work.delivery, span, delay)?;
+            }
+        }
+        for span in work.settle(&offsets) {
+            if self.ordered {
+                self.state().allows(work, &Word::Back(span, delay));
+            }
+        }
+        Ok(())
     }
 
     /// Ends Python's loops, and limits the time of the calls in progress.

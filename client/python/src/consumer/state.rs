@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use pyo3::{IntoPyObjectExt, prelude::*};
+use pyo3::{IntoPyObjectExt, prelude::*, types::PyTuple};
 use quorate_client::{DeadLetter, Error, Missed};
 
 use crate::{batch::Decoded, failure::Failure, pending::Promise, results::ToPython};
@@ -22,6 +22,17 @@ pub enum Word {
     Done(Range<u64>),
     Back(Range<u64>, Duration),
     State(Bytes),
+}
+
+/// What becomes of a record that has failed.
+#[derive(Clone, Copy)]
+pub enum Verdict {
+    /// It comes again after this delay, if it has attempts left.
+    Fail(Duration),
+    /// The same, after the consumer's retry delay.
+    Retry,
+    /// It is a dead letter at once.
+    Reject,
 }
 
 /// Records that Python works on.
@@ -88,18 +99,22 @@ pub enum Report {
     DeadLetter(DeadLetter),
     /// The first error of an outage, or `None` at its end.
     Outage(Option<Error>),
+    Full,
 }
 
 impl ToPython for Report {
-    /// The name of the callback, and its argument.
+    /// The name of the callback, and its arguments.
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         match self {
-            Self::Missed(missed) => ("on_missed", missed.to_python(py)?).into_py_any(py),
-            Self::DeadLetter(letter) => ("on_dead_letter", letter.to_python(py)?).into_py_any(py),
+            Self::Missed(missed) => ("on_missed", (missed.to_python(py)?,)).into_py_any(py),
+            Self::DeadLetter(letter) => {
+                ("on_dead_letter", (letter.to_python(py)?,)).into_py_any(py)
+            }
             Self::Outage(error) => {
                 let error = error.clone().map(|error| Failure::Sdk(error).to_error(py));
-                ("on_outage", error.map(|error| error.into_value(py))).into_py_any(py)
+                ("on_outage", (error.map(|error| error.into_value(py)),)).into_py_any(py)
             }
+            Self::Full => ("on_full", PyTuple::empty(py)).into_py_any(py),
         }
     }
 }
@@ -130,6 +145,7 @@ pub struct State {
     pub returned: u64,
     /// A partition has one delivery at a time, so a topic needs no rounds.
     pub is_topic: bool,
+    pub job_timeout: Option<Duration>,
     /// The partitions that are assigned to this worker.
     pub partitions: Vec<u32>,
 }
@@ -141,6 +157,8 @@ impl State {
         let is_current = work.round == self.round;
         match word {
             Word::Done(offsets) => is_current || offsets.end <= self.returned,
+            // A new round would end the deliveries of the next claim.
+            Word::Back(..) if work.delivery.is_lost() => false,
             Word::Back(offsets, _) if self.is_topic => {
                 work.returned.fetch_min(offsets.start, Ordering::Relaxed);
                 true

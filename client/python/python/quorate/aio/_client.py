@@ -11,9 +11,10 @@ from .. import _log, _native
 from .._settings import Site, environment
 from ..claims import Acknowledgement, Claimed
 from ..errors import Error
-from ..results import Ack, CursorInfo, DeadLetter, Missed, Place, Route
+from ..results import Ack, CursorInfo, DeadLetter, Missed, Place, RetryDelay, Route
 from ._calls import Calls
 from ._consumer import Consumer
+from ._lock import Lock
 from ._merged import View
 from ._outbox import Outbox
 from ._reports import Reports
@@ -117,9 +118,12 @@ class Client(Calls):
         max_records: int | None = None,
         dead_letter: tuple[int, str] | None = None,
         start: Place = "oldest",
+        retry_delay: RetryDelay | None = None,
+        job_timeout: float | None = None,
         on_dead_letter: Callable[[DeadLetter], object] | None = None,
         on_missed: Callable[[Missed], object] | None = None,
         on_outage: Callable[[Error | None], object] | None = None,
+        on_full: Callable[[], object] | None = None,
     ) -> Consumer:
         """Works on the records of a log and tracks the progress in a named cursor.
 
@@ -146,16 +150,56 @@ class Client(Calls):
         - `dead_letter=(5, "failed")`: moves a record to this log after 5 attempts: see `Delivery.fail`. A log that
           can't be used, such as one in another group, is refused when the consumer opens.
         - `start`: where a new cursor begins
+        - `retry_delay`: how long a record waits after `Delivery.retry`; by default, from a second to five minutes
+        - `job_timeout`: an attempt has failed if its record is still unsettled this many seconds after the program got
+          it. The record comes again after `retry_delay`, and an ordered cursor's claim is lost. The job isn't stopped.
         - `on_dead_letter`: called for each record that this worker has moved
         - `on_missed`: called for records that were trimmed before they were acknowledged, even if no others follow
         - `on_outage`: called with the first error of an outage, and with `None` at its end
+        - `on_full`: called when a shared cursor has reached one of its limits, and hands out only retries
 
         Callbacks run in the thread or task that waits for the consumer or for a call of a delivery, and their
         exceptions are raised there.
         """
-        consumer = self._client.consume(log, cursor, shared, worker, lease, max_records, dead_letter, start, False)
-        callbacks = Reports(consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage)
+        consumer = self._client.consume(
+            log, cursor, shared, worker, lease, max_records, dead_letter, start, False, retry_delay, job_timeout
+        )
+        callbacks = Reports(
+            consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage, on_full=on_full
+        )
         return Consumer(consumer, callbacks)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        wait: float | None = None,
+        lease: float = 30.0,
+        holder: str = "",
+        # asyncio only
+        cancel_on_loss: bool = True,
+        # end
+    ) -> Lock:
+        """Returns a lock to hold in a `with` block. It excludes the holders in all SDKs, and `quorate lock`.
+
+        Locks are not reentrant, and waiters get them in no particular order.
+
+        >>> async with client.lock("migration") as lock:
+        ...     print("migrating with token", lock.token)
+        migrating with token ...
+
+        - `wait`: raises `LockTaken` after waiting this many seconds for another holder; with 0, it tries once
+        - `lease`: for how many seconds the lock outlasts a holder that has gone silent
+        - `holder`: the name that waiters and `quorate cursor show` see, at most 64 bytes
+        - `cancel_on_loss`: a loss cancels the block, as `asyncio.timeout` does, and the block then raises `LockLost`
+        """
+        return Lock(
+            self._client.lock(name, lease, wait, holder),
+            name,
+            # asyncio only
+            cancel_on_loss,
+            # end
+        )
 
     async def create_topic(self, name: str, *, partitions: int = 1, if_absent: bool = False) -> bool:
         """Creates a topic, and returns whether it is new. With `if_absent`, an existing one stays as it is."""
@@ -175,6 +219,8 @@ class Client(Calls):
         max_records: int | None = None,
         dead_letter: tuple[int, str] | None = None,
         start: Literal["oldest", "end"] = "oldest",
+        retry_delay: RetryDelay | None = None,
+        job_timeout: float | None = None,
         on_dead_letter: Callable[[DeadLetter], object] | None = None,
         on_missed: Callable[[Missed], object] | None = None,
         on_outage: Callable[[Error | None], object] | None = None,
@@ -193,7 +239,9 @@ class Client(Calls):
 
         The options are those of `consume`. The dead-letter log may be in any group.
         """
-        consumer = self._client.consume(topic, cursor, False, worker, lease, max_records, dead_letter, start, True)
+        consumer = self._client.consume(
+            topic, cursor, False, worker, lease, max_records, dead_letter, start, True, retry_delay, job_timeout
+        )
         callbacks = Reports(consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage)
         return Consumer(consumer, callbacks)
 

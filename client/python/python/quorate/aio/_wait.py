@@ -35,8 +35,8 @@ async def wait(pending: Pending[T]) -> T:
     return await future
 
 
-async def settle(pending: Pending[None], error: type[BaseException]) -> None:
+async def settle(pending: Pending[None], error: type[BaseException], grace: float = GRACE) -> None:
     """Waits for an object to close after an error in its `with` block. That first error is the one reported."""
     interrupted = not issubclass(error, Exception)
     with suppress(Error, asyncio.TimeoutError):
-        await asyncio.wait_for(wait(pending), GRACE if interrupted else None)
+        await asyncio.wait_for(wait(pending), grace if interrupted else None)

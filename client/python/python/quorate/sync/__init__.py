@@ -3,6 +3,7 @@
 
 from ._client import Client, connect
 from ._consumer import Consumer, Delivery
+from ._lock import Lock
 from ._merged import View
 from ._outbox import Outbox, Staged
 from ._producer import Producer, Ticket
@@ -18,6 +19,7 @@ __all__ = [
     "Consumer",
     "Delivery",
     "Follower",
+    "Lock",
     "Outbox",
     "Producer",
     "Reader",

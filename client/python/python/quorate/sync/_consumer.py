@@ -4,8 +4,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import partial
-from itertools import takewhile
 from types import TracebackType
 
 from .. import _native
@@ -15,11 +13,19 @@ from ._reports import Reports
 from ._wait import settle, wait
 
 
+def _describe(error: str | BaseException) -> str:
+    if isinstance(error, BaseException):
+        error = f"{type(error).__name__}: {error}".removesuffix(": ")
+    # A message may quote a file name or an input that is not valid Unicode.
+    return str(error).encode(errors="backslashreplace").decode()
+
+
 class Delivery:
     """Records to work on, from a `Consumer`. Iterate over it, or take its `batch`.
 
     A loop over it stops before the next record when the claim is `lost`. On an ordered cursor, it also stops when a
-    record is given back, because the later ones come again.
+    record is given back, because the later ones come again. On a shared cursor, it stops once the claim has taken a
+    second, and idle workers get the records that it has not reached. `done` and `append` then cover only the others.
     """
 
     __slots__ = ("_delivery", "_reports")
@@ -29,9 +35,8 @@ class Delivery:
         self._reports = reports
 
     def __iter__(self) -> Iterator[ReadRecord]:
-        if (began := self._delivery.round) is None:
-            return iter(self._delivery.batch)
-        return takewhile(partial(self._delivery.goes_on, began), self._delivery.batch)
+        jobs = self._delivery.jobs()
+        return iter(self._delivery.batch) if jobs is None else jobs
 
     @property
     def lost(self) -> bool:
@@ -58,7 +63,10 @@ class Delivery:
 
     @property
     def batch(self) -> Batch:
-        """All the records, even if the claim is lost."""
+        """All the records, even if the claim is lost, except those that a slow loop has left to other workers.
+
+        Taking its records or values begins them all: they stay with this worker, and their `job_timeout` runs.
+        """
         return self._delivery.batch
 
     @property
@@ -120,11 +128,25 @@ class Delivery:
         None
         DeadLetter(offset=0, log='{7}/failed', attempts=2, error='ValueError: sold out')
         """
-        if isinstance(error, BaseException):
-            error = f"{type(error).__name__}: {error}".removesuffix(": ")
-        # A message may quote a file name or an input that is not valid Unicode.
-        text = str(error).encode(errors="backslashreplace").decode()
-        return self._reports.during(self._delivery.fail(record, text, delay))
+        return self._reports.during(self._delivery.fail(record, _describe(error), delay))
+
+    def retry(self, record: ReadRecord, error: str | BaseException) -> DeadLetter | None:
+        """Like `fail`, with a delay that grows with the record's attempts: see `retry_delay` in `Client.consume`."""
+        return self._reports.during(self._delivery.retry(record, _describe(error)))
+
+    def reject(self, record: ReadRecord, error: str | BaseException) -> DeadLetter | None:
+        """Like `fail` in a record's last attempt: it is moved to the dead-letter log, and not tried again.
+
+        It raises `Invalid` if the consumer has no dead-letter log.
+        """
+        return self._reports.during(self._delivery.reject(record, _describe(error)))
+
+    def postpone(self, record: ReadRecord | None = None, *, delay: float) -> None:
+        """Like `give_back`, but this delivery does not count as an attempt. It is for a job that can't run yet.
+
+        It raises an error of the kind `"UNSUPPORTED"` if the cluster is below format level 15.
+        """
+        self._reports.during(self._delivery.postpone(record, delay))
 
     def untried(self) -> None:
         """Declares that the program has not tried the rest of this delivery, which must be its newest. Closing the
@@ -163,8 +185,9 @@ class Consumer:
     What a program neither acknowledges nor gives back stays with it until the end of the `with` block, which gives back
     the rest. The lease is renewed in the background. No record is lost when Ctrl-C ends a wait.
 
-    The loop raises `ClaimLost` if others have taken over, because the program stalled for longer than its lease.
-    After this error, the program can iterate again. It raises `CursorNotFound` if the cursor was deleted.
+    The loop raises `ClaimLost` if others have taken over, because the program stalled for longer than its lease, or
+    because a job of an ordered cursor exceeded its `job_timeout`. After this error, the program can iterate again. It
+    raises `CursorNotFound` if the cursor was deleted.
 
     Once the consumer is open, the loop, `Delivery.append` and `Delivery.fail` wait out an outage of any length. Opening
     and closing have a time limit.

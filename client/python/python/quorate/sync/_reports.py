@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from .. import _native
 from ._wait import wait
@@ -17,7 +17,7 @@ class Reports:
 
     __slots__ = ("_callbacks", "_consumer")
 
-    def __init__(self, consumer: _native.Consumer, **callbacks: Callable[[Any], object] | None) -> None:
+    def __init__(self, consumer: _native.Consumer, **callbacks: Callable[..., object] | None) -> None:
         for name, callback in callbacks.items():
             if callback is not None and not callable(callback):
                 raise TypeError(f"{name} must be a function, not {type(callback).__name__}")
@@ -27,9 +27,9 @@ class Reports:
     def deliver(self) -> None:
         """Calls the callbacks for everything that was reported so far."""
         while (report := self._consumer.report()) is not None:
-            name, argument = report
-            if (callback := self._callbacks[name]) is not None:
-                callback(argument)
+            name, arguments = report
+            if (callback := self._callbacks.get(name)) is not None:
+                callback(*arguments)
 
     def during(self, call: _native.Pending[T]) -> T:
         """Returns the result of a call, and delivers reports while it waits."""

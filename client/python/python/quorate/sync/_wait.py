@@ -19,10 +19,10 @@ def wait(pending: Pending[T]) -> T:
     return pending.wait()
 
 
-def settle(pending: Pending[None], error: type[BaseException]) -> None:
+def settle(pending: Pending[None], error: type[BaseException], grace: float = GRACE) -> None:
     """Waits for an object to close after an error in its `with` block. That first error is the one reported."""
     if issubclass(error, Exception):
         with suppress(Error):
             pending.wait()
     else:
-        pending.settle(GRACE)
+        pending.settle(grace)
