@@ -43,6 +43,8 @@ enum Command {
     },
     Lock {
         log: String,
+        #[serde(default)]
+        keep: bool,
     },
     Fence {
         log: String,
@@ -151,7 +153,12 @@ async fn run(client: &Client, command: Command, careless: bool) -> Result<Value>
         }
         Command::Table(command) => tables::run(client, command).await?,
         Command::Copy { log, to } => tables::copy(client, &log, to).await?,
-        Command::Lock { log } => {
+        Command::Lock { log, keep: true } => {
+            // It stays taken until its lease expires.
+            drop(client.lock(&log).acquire().await?);
+            json!({})
+        }
+        Command::Lock { log, keep: false } => {
             let step = async |token: u64| -> Result<bool> {
                 Ok(client.append(&log, [token.to_string()]).await?.first_offset.is_multiple_of(2))
             };

@@ -37,6 +37,7 @@ type command struct {
 	Before         uint64   `json:"before"`
 	SinceMS        *int64   `json:"since_ms"`
 	SkipTrimmed    bool     `json:"skip_trimmed"`
+	Keep           bool     `json:"keep"`
 	Shared         bool     `json:"shared"`
 	Attempts       int      `json:"attempts"`
 	Fail           []string `json:"fail"`
@@ -125,6 +126,10 @@ func run(client *quorate.Client, c command) (answer, error) {
 	case "copy":
 		return copyRecords(ctx, client, c)
 	case "lock":
+		if c.Keep {
+			_, err := client.Lock(ctx, c.Log, quorate.LockOptions{})
+			return answer{}, err
+		}
 		return answer{}, withLock(ctx, client, c.Log, func(ctx context.Context, token uint64) (bool, error) {
 			appended, err := client.Append(ctx, c.Log, quorate.Text(strconv.FormatUint(token, 10)))
 			return appended.FirstOffset%2 == 0, err

@@ -8,7 +8,7 @@ import logging
 import sys
 import uuid
 from collections.abc import Awaitable
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import Any
 
 from lock import with_lock
@@ -19,6 +19,9 @@ from workers import work
 import quorate
 
 Json = dict[str, Any]
+
+# The locks that the runner holds until it exits.
+_KEPT = AsyncExitStack()
 
 
 def failure(error: quorate.Error) -> Json:
@@ -68,6 +71,9 @@ async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911, 
             return await call_table(client, command)
         case "copy":
             return await copy(client, command)
+        case "lock" if command.get("keep"):
+            await _KEPT.enter_async_context(client.lock(log, cancel_on_loss=False))
+            return {}
         case "lock":
             return await lock(client, log)
         case "fence":

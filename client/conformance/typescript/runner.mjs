@@ -68,6 +68,10 @@ async function run(quorate, command) {
     case "copy":
       return copy(quorate, command);
     case "lock":
+      if (command.keep) {
+        await quorate.lock(log);
+        return {};
+      }
       await withLock(quorate, log, async (token) => (await quorate.append(log, String(token))).firstOffset % 2 === 0);
       return {};
     case "fence":

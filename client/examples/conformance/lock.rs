@@ -10,11 +10,12 @@ pub async fn with_lock(
     let lock = client.lock(name).acquire().await?;
     let work = async {
         while step(lock.token()).await? {}
-        Ok(())
+        Result::Ok(())
     };
-    let worked = tokio::select! {
-        worked = work => worked,
-        why = lock.lost() => Err(why),
-    };
-    worked.and(lock.release().await)
+    // After an error, the lock is dropped, and is free when its lease expires.
+    tokio::select! {
+        worked = work => worked?,
+        why = lock.lost() => return Err(why),
+    }
+    lock.release().await
 }

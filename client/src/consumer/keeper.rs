@@ -6,7 +6,10 @@ mod slow;
 use std::{
     collections::BTreeMap,
     ops::Range,
-    sync::{Arc, Mutex, OnceLock, Weak, atomic::AtomicU64},
+    sync::{
+        Arc, Mutex, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -16,7 +19,11 @@ use tokio::sync::{Notify, watch};
 
 pub(super) use self::offer::Settled;
 use self::{offer::Offer, slow::TimeLimit};
-use super::{Consume, outage::Outage, progress::Progress};
+use super::{
+    Consume,
+    outage::Outage,
+    progress::{Loops, Progress},
+};
 use crate::{
     client::Client,
     cursors::{Acknowledgement, Claimed, Handed},
@@ -87,6 +94,8 @@ struct Open {
     handed: Vec<Handed>,
     progress: Progress,
     takes_untried: bool,
+    /// Of a shared cursor: what was given back because it exceeded its time limit.
+    overdue: Vec<Range<u64>>,
     /// Why the claim of an ordered cursor is lost, once what is in `back` has been sent.
     timed_out: Option<Error>,
 }
@@ -148,6 +157,9 @@ pub(super) struct Keeper {
     cursor: String,
     lease: Duration,
     time_limit: Option<TimeLimit>,
+    /// What the program has done with its records so far.
+    has_acknowledged: AtomicBool,
+    pub(super) has_appended: AtomicBool,
     /// By the number of the claim.
     open: Mutex<BTreeMap<u64, Open>>,
     /// One acknowledgement at a time, so that none overtakes another.
@@ -184,6 +196,8 @@ impl Keeper {
             cursor: settings.cursor.clone(),
             lease: settings.claim.lease,
             time_limit: settings.job_timeout.map(|limit| TimeLimit { limit, delay }),
+            has_acknowledged: AtomicBool::new(false),
+            has_appended: AtomicBool::new(false),
             open: Mutex::default(),
             sending: tokio::sync::Mutex::default(),
             lost: watch::Sender::new(None),
@@ -198,6 +212,16 @@ impl Keeper {
 
     fn with<T>(&self, change: impl FnOnce(&mut BTreeMap<u64, Open>) -> T) -> T {
         change(&mut self.open.lock().expect("nothing panics while holding it"))
+    }
+
+    fn loops(&self) -> Loops {
+        if self.time_limit.is_some() {
+            Loops::Agreed
+        } else if self.has_acknowledged.load(Relaxed) && !self.has_appended.load(Relaxed) {
+            Loops::Guessed
+        } else {
+            Loops::Whole
+        }
     }
 
     /// Keeps the claim in this answer, if there is one.
@@ -218,8 +242,9 @@ impl Keeper {
             lost: Lost::default(),
             offer: Offer::default(),
             handed: claimed.handed.clone(),
-            progress: Progress::new(self.time_limit.is_some()),
+            progress: Progress::new(self.time_limit.is_some(), self.loops()),
             takes_untried,
+            overdue: Vec::new(),
             timed_out: None,
         };
         self.with(|all| all.insert(claim, open));
@@ -234,7 +259,7 @@ impl Keeper {
     /// The progress of a claim. That of one which has ended is shared with nothing.
     pub(super) fn progress(&self, claim: u64) -> Progress {
         let shared = self.with(|all| all.get(&claim).map(|open| open.progress.clone()));
-        shared.unwrap_or_else(|| Progress::new(false))
+        shared.unwrap_or_else(|| Progress::new(false, Loops::Whole))
     }
 
     /// Whether the cluster that has granted this claim would refuse [`Back::untried`].
@@ -260,10 +285,12 @@ impl Keeper {
     }
 
     pub(super) fn done(&self, claim: u64, span: Range<u64>) {
+        self.has_acknowledged.store(true, Relaxed);
         self.with(|all| {
             if let Some(open) = all.get_mut(&claim)
                 && !open.is_after_what_is_back(&span)
             {
+                open.progress.acknowledge(span.end);
                 open.offer.done_to = open.offer.done_to.max(span.end);
                 self.changed.notify_one();
                 open.settle(span).into_iter().for_each(|span| add(&mut open.done, span));

@@ -40,7 +40,7 @@ use self::{
     claimant::Claimant,
     keeper::{Back, Keeper, Lost},
     partitions::Partitions,
-    progress::Progress,
+    progress::{Loops, Progress},
 };
 use crate::{
     cursors::Missed,
@@ -81,17 +81,20 @@ pub struct Delivery {
 impl Delivery {
     /// The records, one by one. They end early if the claim is lost, because another worker then has the rest.
     /// On an ordered cursor or a topic, they also end when one is given back, so that no later record overtakes it.
-    /// On a shared cursor, they end once the claim has taken a second, and idle workers get the rest.
+    ///
+    /// On a shared cursor, they end once the claim has taken a second, and idle workers get the rest. That applies if
+    /// the consumer has a [time limit](Consume::job_timeout), or has acknowledged records and never appended results.
     pub fn records(&self) -> impl Iterator<Item = Result<ReadRecord>> + Send + use<> {
-        let (lost, mut jobs) = (self.lost.clone(), self.jobs());
+        let (lost, mut jobs) = (self.lost.clone(), self.progress.jobs(self.batch.offsets(), None));
         self.batch.records().take_while(move |_| !lost.get() && jobs.next().is_some())
     }
 
     /// The offsets of the same records, for a program that reads [`Self::batch`] itself. Take each one when its work
-    /// begins. Unlike the records, they don't end when the claim is lost.
+    /// begins. They don't end when the claim is lost. On a shared cursor, they always end once the claim has taken a
+    /// second, so append results only for those that you got.
     #[must_use]
     pub fn jobs(&self) -> Jobs {
-        self.progress.jobs(self.batch.offsets())
+        self.progress.jobs(self.batch.offsets(), Some(Loops::Agreed))
     }
 
     /// Whether the claim is known to be lost: another worker took over, or the cursor was moved or deleted. The worker

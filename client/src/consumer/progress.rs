@@ -2,6 +2,9 @@
 //!
 //! A record that has begun stays with the program, unless it exceeds its time limit. The others may go to idle workers.
 //! A whole delivery counts as begun, except while the program takes its records one by one from [`Jobs`].
+//!
+//! A program may loop over `Delivery::records`, and then append results for the whole batch. If that loop ended
+//! early, another worker would append some of them too. So [`Loops`] decides whether it may.
 
 use std::{
     collections::VecDeque,
@@ -11,6 +14,17 @@ use std::{
 };
 
 use crate::runtime::{self, Instant};
+
+/// Whether a loop over `Delivery::records` may end early, so that other workers get the rest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loops {
+    /// No, because the program may append results.
+    Whole,
+    /// Yes, because it has only acknowledged so far. An append after such a loop is refused.
+    Guessed,
+    /// Yes, because it has set a time limit for each record, or has called `Delivery::jobs`.
+    Agreed,
+}
 
 /// Shared by a claim's deliveries and its keeper.
 #[derive(Clone, Debug)]
@@ -23,8 +37,13 @@ struct State {
     /// The end of the newest delivery, and whether [`Jobs`] has been made for it.
     delivered_to: u64,
     is_iterated: bool,
+    /// Of the loop over the newest delivery, and of those over `Delivery::records`.
+    current: Loops,
+    default: Loops,
     /// The records below this offset have begun.
     begun_to: u64,
+    /// The program has acknowledged a record just below this offset, perhaps before it works on it.
+    acknowledged_to: u64,
     /// The records from this offset on come again, under another claim.
     returned_from: u64,
     /// Only with a time limit: the records below each offset had begun at that time. Both ascend.
@@ -45,12 +64,15 @@ impl State {
 }
 
 impl Progress {
-    pub(super) fn new(has_time_limit: bool) -> Self {
+    pub(super) fn new(has_time_limit: bool, loops: Loops) -> Self {
         Self(Arc::new(Mutex::new(State {
             since: None,
             delivered_to: 0,
             is_iterated: false,
+            current: loops,
+            default: loops,
             begun_to: 0,
+            acknowledged_to: 0,
             returned_from: u64::MAX,
             times: has_time_limit.then(VecDeque::new),
             jitter: runtime::random(),
@@ -84,6 +106,13 @@ impl Progress {
         offsets.start..state.returned_from.clamp(offsets.start, offsets.end)
     }
 
+    /// No other worker gets acknowledged records, so no loop may leave them out.
+    pub(super) fn acknowledge(&self, end: u64) {
+        let mut state = self.state();
+        state.acknowledged_to = state.acknowledged_to.max(end.min(state.returned_from));
+        state.begin_below(end);
+    }
+
     /// The records from `offset` on come again.
     pub(super) fn return_from(&self, offset: u64) {
         let mut state = self.state();
@@ -114,10 +143,22 @@ impl Progress {
         times.drain(..overdue).next_back().map(|(end, _)| end)
     }
 
-    pub(super) fn jobs(&self, offsets: Range<u64>) -> Jobs {
+    /// Whether the program may not know that it lacks some of these records.
+    pub(super) fn has_surprised(&self, offsets: &Range<u64>) -> bool {
+        let state = self.state();
+        state.current == Loops::Guessed && state.returned_from < offsets.end
+    }
+
+    /// `loops`: `None` for the claim's default.
+    pub(super) fn jobs(&self, offsets: Range<u64>, loops: Option<Loops>) -> Jobs {
         let mut state = self.state();
-        if state.delivered_to == offsets.end && !std::mem::replace(&mut state.is_iterated, true) {
-            state.begun_to = offsets.start;
+        let loops = loops.unwrap_or(state.default);
+        if loops != Loops::Whole
+            && state.delivered_to == offsets.end
+            && !std::mem::replace(&mut state.is_iterated, true)
+        {
+            state.current = loops;
+            state.begun_to = offsets.start.max(state.acknowledged_to);
             state.times.iter_mut().for_each(|times| times.retain(|(end, _)| *end <= offsets.start));
         }
         Jobs { progress: self.clone(), offsets }
@@ -156,7 +197,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn delivered(offsets: Range<u64>) -> Progress {
-        let progress = Progress::new(true);
+        let progress = Progress::new(true, Loops::Agreed);
         assert!(progress.reserve(&offsets));
         progress.begin(offsets);
         progress
@@ -165,9 +206,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_records_that_an_iterator_has_yet_to_give_are_returned() {
         let (whole, stepwise, peeked) = (delivered(10..20), delivered(10..20), delivered(10..20));
-        let mut jobs = stepwise.jobs(10..20);
+        let mut jobs = stepwise.jobs(10..20, None);
         assert_eq!([jobs.next(), jobs.next()], [Some(10), Some(11)]);
-        assert_eq!(peeked.jobs(10..20).next(), Some(10));
+        assert_eq!(peeked.jobs(10..20, None).next(), Some(10));
         assert_eq!(stepwise.return_rest(SECOND), None);
         runtime::sleep(SECOND).await;
         let rests = [&whole, &stepwise, &peeked].map(|progress| progress.return_rest(SECOND));
@@ -177,9 +218,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_loop_gets_the_records_that_were_acknowledged_before_it() {
+        let progress = delivered(0..9);
+        progress.acknowledge(9);
+        let jobs = progress.jobs(0..9, None);
+        runtime::sleep(SECOND).await;
+        assert_eq!((progress.return_rest(SECOND), jobs.count()), (Some(9), 9));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn each_record_has_its_own_time() {
         let progress = delivered(0..9);
-        let mut jobs = progress.jobs(0..9);
+        let mut jobs = progress.jobs(0..9, None);
         for _ in 0..3 {
             jobs.next();
             runtime::sleep(SECOND).await;

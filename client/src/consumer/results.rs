@@ -5,7 +5,10 @@ use std::{sync::atomic::Ordering, time::Duration};
 use futures::future::BoxFuture;
 
 use super::{
-    Consume, Consumer, Delivery, TopicEvent, builder::Callback, keeper::Keeper, retry_delay,
+    Consume, Consumer, Delivery, TopicEvent,
+    builder::Callback,
+    keeper::{Back, Keeper},
+    retry_delay,
 };
 use crate::{
     append::{AppendPart, Appended},
@@ -58,8 +61,18 @@ impl Consumer {
         Box::pin(async move {
             let keeper = self.keeper(delivery);
             let claim = delivery.claim;
-            // Other workers may have the records that `Delivery::records` has left out.
+            keeper.has_appended.store(true, Ordering::Relaxed);
+            // Other workers may have the records that a loop has left out.
             let kept = delivery.progress.begin(delivery.batch.offsets());
+            let is_incomplete = keeper.is_overdue(claim, &kept)
+                || !delivery.ordered && delivery.progress.has_surprised(&delivery.batch.offsets());
+            if is_incomplete {
+                let untried = !keeper.refuses_untried(claim);
+                keeper.back(claim, Back { span: kept, delay: Duration::ZERO, untried });
+                let message = "nothing was appended: some of these records have gone to other workers, \
+                               so all come again";
+                return Err(Error::of(ErrorKind::ClaimLost, message));
+            }
             let done = if delivery.ordered { delivery.batch.offsets() } else { kept };
             if done.is_empty() || keeper.come_again(claim, &done) {
                 let message =
@@ -180,7 +193,9 @@ impl Consumer {
         let (attempts, one) = (delivery.attempts(offset), offset..offset + 1);
         let keeper = self.keeper(delivery);
         // On an ordered cursor, a move would also acknowledge an earlier record that was given back.
-        let can_move = !delivery.is_lost() && !keeper.come_again(delivery.claim, &one);
+        let can_move = !delivery.is_lost()
+            && !keeper.come_again(delivery.claim, &one)
+            && !keeper.is_overdue(delivery.claim, &one);
         if let Some((_, log)) = &self.settings.dead_letter
             && is_last
             && can_move

@@ -6,14 +6,14 @@ use quorate_proto::route::LOCK_PREFIX;
 use tokio::sync::watch;
 
 use super::{
-    Lock, is_transient, release,
+    Lock, is_deleted, is_transient, release,
     renew::{self, Lease},
 };
 use crate::{
     client::Client,
     consumer::MAX_DELAY,
     cursors::{Acknowledgement, ClaimOptions, CursorMode, CursorPlace},
-    errors::{Error, ErrorKind, Result},
+    errors::{Effect, Error, ErrorKind, Result},
     runtime::{self, Moment},
 };
 
@@ -55,6 +55,8 @@ pub struct LockRequest {
     options: ClaimOptions,
     /// A claim that this request has got, and not yet turned into a [`Lock`].
     claim: Option<Acknowledgement>,
+    /// The answer to the last claim is missing, so the cluster may have granted it.
+    is_unanswered: bool,
     /// The cluster has said that the lock is taken.
     is_waiting: bool,
 }
@@ -101,6 +103,7 @@ impl Client {
             log: format!("{LOCK_PREFIX}{name}"),
             options: ClaimOptions { create, ..ClaimOptions::default() },
             claim: None,
+            is_unanswered: false,
             is_waiting: false,
         }
     }
@@ -142,13 +145,18 @@ impl LockRequest {
         if !(Duration::from_millis(1)..=MAX_DELAY).contains(&self.options.lease) {
             return Err(Error::invalid("the lease of a lock is between 1 ms and 24 hours"));
         }
+        if self.log == LOCK_PREFIX {
+            return Err(Error::invalid("the name of a lock can't be empty"));
+        }
         let began = runtime::now();
         let mut was_deleted = false;
         loop {
             let attempt = Box::pin(self.attempt()).await;
             let left = wait.saturating_sub(began.elapsed());
             match attempt {
-                Ok(LockAttempt::Taken(_)) if !left.is_zero() => self.is_waiting = true,
+                Ok(LockAttempt::Taken(_)) if !left.is_zero() => {
+                    (self.is_waiting, was_deleted) = (true, false);
+                }
                 Ok(attempt) => {
                     self.is_waiting = matches!(attempt, LockAttempt::Taken(_));
                     return Ok(attempt);
@@ -169,33 +177,45 @@ impl LockRequest {
     ///
     /// # Errors
     /// The same as [`Lock::release`].
-    pub async fn cancel(self) -> Result<()> {
+    pub async fn cancel(mut self) -> Result<()> {
+        // The same attempt gets the same claim.
+        if self.is_unanswered {
+            self.claim().await?;
+        }
         match self.claim {
             Some(claim) => release(&self.client, claim).await,
             None => Ok(()),
         }
     }
 
-    async fn attempt(&mut self) -> Result<LockAttempt> {
-        self.prepare().await?;
-        let claimed = self.client.claim(&self.log, CURSOR, &self.options).await?;
-        let Some(number) = claimed.claim else {
-            let token = Holding::parse(&claimed.state).map(|holding| holding.token);
-            return Ok(LockAttempt::Taken(LockHolder { name: claimed.holder, token }));
-        };
-        let claim = Acknowledgement {
+    /// Returns the claim, or else the holder.
+    async fn claim(&mut self) -> Result<Result<Acknowledgement, LockHolder>> {
+        self.is_unanswered = true;
+        let claimed = self.client.claim(&self.log, CURSOR, &self.options).await;
+        self.is_unanswered = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
+        let claimed = claimed?;
+        self.claim = claimed.claim.map(|claim| Acknowledgement {
             log: self.log.clone(),
             cursor: CURSOR.to_owned(),
-            claim: number,
+            claim,
             incarnation: Some(claimed.incarnation),
             ..Acknowledgement::default()
+        });
+        let token = Holding::parse(&claimed.state).map(|holding| holding.token);
+        Ok(self.claim.clone().ok_or(LockHolder { name: claimed.holder, token }))
+    }
+
+    async fn attempt(&mut self) -> Result<LockAttempt> {
+        self.prepare().await?;
+        let claim = match self.claim().await? {
+            Ok(claim) => claim,
+            Err(holder) => return Ok(LockAttempt::Taken(holder)),
         };
-        self.claim = Some(claim.clone());
 
         // Epochs rise without a clock, even if the log is deleted. The time covers what the cluster
         // can't know: a copy that lacks the lock, or a second restore of one archive. Claim numbers
         // leap in a copy as epochs do, so adding one keeps the time in effect after a leap.
-        let min_token = Moment::now().unix_ms().saturating_add(number);
+        let min_token = Moment::now().unix_ms().saturating_add(claim.claim);
         let fenced = self.client.fence(&self.log, Some(min_token), claim.incarnation).await?;
         let token = fenced.writer_epoch;
 
@@ -246,10 +266,6 @@ impl LockRequest {
         }
         Ok(())
     }
-}
-
-fn is_deleted(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::LogRecreated)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use self::renew::Lease;
 use crate::{
     client::Client,
     cursors::Acknowledgement,
-    errors::{Error, Result},
+    errors::{Error, ErrorKind, Result},
     runtime,
 };
 
@@ -65,7 +65,7 @@ impl Lock {
 
     /// Returns when the program has to stop working under the lock. A lock that is lost stays lost. Cancel safe.
     ///
-    /// The error is the cluster's refusal of a renewal, such as [`ClaimLost`](crate::ErrorKind::ClaimLost) after an
+    /// The error is the cluster's refusal of a renewal, such as [`ClaimLost`](ErrorKind::ClaimLost) after an
     /// eviction. It is also `ClaimLost` if 70 % of the lease have passed without a renewal. The program then has the
     /// rest of the lease to stop before another one can get the lock.
     pub async fn lost(&self) -> Error {
@@ -112,12 +112,18 @@ async fn release(client: &Client, claim: Acknowledgement) -> Result<()> {
     let release =
         Acknowledgement { release: true, lease: None, state: Some(Bytes::new()), ..claim };
     match client.acknowledge(&release).await {
-        Err(error) if !error.is_lost_claim() => Err(error),
-        _ => Ok(()),
+        Err(error) if error.is_lost_claim() || is_deleted(&error) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::CursorNotFound => Ok(()),
+        released => released.map(drop),
     }
+}
+
+/// Whether the lock's log is gone.
+fn is_deleted(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::LogRecreated)
 }
 
 /// Whether a lock should keep trying after this error.
 fn is_transient(error: &Error) -> bool {
-    error.is_retryable() || error.kind() == crate::ErrorKind::Deadline
+    error.is_retryable() || error.kind() == ErrorKind::Deadline
 }

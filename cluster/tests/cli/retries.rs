@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::{Batch, Client, Consumer, ErrorKind, MAX_DELAY};
+use quorate_client::{AppendPart, Batch, Client, Consumer, ErrorKind, MAX_DELAY};
 
 use crate::{
     cluster::Cluster,
@@ -37,6 +37,12 @@ async fn fail_half(client: &Client, jobs: u64, delay: Duration) {
         }
     }
     worker.close().await.unwrap();
+}
+
+async fn result(client: &Client) -> Vec<AppendPart> {
+    let (log, batch) = ("{jobs}-out".to_owned(), Batch::of(["result"]).unwrap());
+    client.create_log(&log, true).await.unwrap();
+    vec![AppendPart { log, batch, options: Default::default() }]
 }
 
 fn jobs(cluster: &Cluster) -> [u64; 3] {
@@ -109,18 +115,15 @@ fn jobs_behind_a_hung_one_go_to_an_idle_worker_and_results_stay_exact() {
         append(&client, 10).await;
         let mut slow = worker(&client).await;
         let delivery = slow.next().await.unwrap();
-        let mut records = delivery.records();
-        assert_eq!(records.next().unwrap().unwrap().offset, 0);
+        let mut jobs = delivery.jobs();
+        assert_eq!(jobs.next(), Some(0));
 
         let mut idle = worker(&client).await;
         let rest = idle.next().await.unwrap();
         assert_eq!((rest.batch.offsets(), rest.deliveries), (1..10, 1));
-        assert!(records.next().is_none());
+        assert_eq!(jobs.next(), None);
 
-        client.create_log("{jobs}-out", true).await.unwrap();
-        let (log, batch) = ("{jobs}-out".to_owned(), Batch::of(["0"]).unwrap());
-        let result = quorate_client::AppendPart { log, batch, options: Default::default() };
-        slow.append(&delivery, vec![result]).await.unwrap();
+        slow.append(&delivery, result(&client).await).await.unwrap();
         assert_eq!(client.cursor("jobs", "c").await.unwrap().offset, 1);
 
         let too_long = idle.fail(&rest, 1, "503", MAX_DELAY + HOUR).await.unwrap_err();
@@ -128,6 +131,36 @@ fn jobs_behind_a_hung_one_go_to_an_idle_worker_and_results_stay_exact() {
         idle.done(&rest);
         idle.close().await.unwrap();
         assert_eq!(client.cursor("jobs", "c").await.unwrap().offset, 10);
+    });
+}
+
+#[test]
+fn no_results_are_appended_for_a_loop_that_has_ended_early_unasked() {
+    let cluster = Cluster::of(1);
+    block_on(async {
+        let client = cluster.client();
+        append(&client, 1).await;
+        let mut slow = worker(&client).await;
+        let first = slow.next().await.unwrap();
+        slow.done(&first);
+        append(&client, 3).await;
+        let delivery = slow.next().await.unwrap();
+        let mut records = delivery.records();
+        assert_eq!(records.next().unwrap().unwrap().offset, 1);
+        let mut idle = worker(&client).await;
+        assert_eq!(idle.next().await.unwrap().batch.offsets(), 2..4);
+        let refused = slow.append(&delivery, result(&client).await).await.unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::ClaimLost);
+
+        // From then on, a slow loop gets its whole delivery.
+        append(&client, 2).await;
+        let again = slow.next().await.unwrap();
+        assert_eq!((again.batch.offsets().start, again.deliveries), (1, 1));
+        let whole = slow.next().await.unwrap();
+        let mut records = whole.records();
+        records.next();
+        tokio::time::sleep(Duration::from_millis(1500)).await;
+        assert_eq!(records.next().unwrap().unwrap().offset, 5);
     });
 }
 

@@ -75,7 +75,7 @@ impl Shared {
             Some(Err(error)) => Failure::Sdk(error),
             None => {
                 acquired.keep(Err(Failure::Closed("client")));
-                return abandon(request).await;
+                return request.cancel().await;
             }
         };
         self.end();
@@ -150,15 +150,6 @@ impl Shared {
         if matches!(*self.0.borrow(), Stage::Ended(_)) {
             self.0.closed().await;
         }
-    }
-}
-
-/// Frees what an interrupted attempt has taken. The request doesn't know of a claim whose answer was still on its way,
-/// but another attempt gets that same claim.
-async fn abandon(mut request: LockRequest) -> Result<(), Error> {
-    match request.acquire_within(Duration::ZERO).await {
-        Ok(LockAttempt::Held(lock)) => lock.release().await,
-        Ok(LockAttempt::Taken(_)) | Err(_) => request.cancel().await,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Gives back what a slow program holds: records that it has not begun, and those past their time limit.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use super::{Back, Keeper, Open};
 use crate::{
@@ -19,6 +19,12 @@ pub(in crate::consumer) struct TimeLimit {
 }
 
 impl Keeper {
+    /// Whether one of these records of a shared cursor has exceeded its time limit, and was given back.
+    pub(in crate::consumer) fn is_overdue(&self, claim: u64, span: &Range<u64>) -> bool {
+        let overlaps = |overdue: &Range<u64>| overdue.start < span.end && span.start < overdue.end;
+        self.with(|all| all.get(&claim).is_some_and(|open| open.overdue.iter().any(overlaps)))
+    }
+
     pub(super) fn give_back_slow_work(&self) {
         self.with(|all| {
             for open in all.values_mut() {
@@ -53,6 +59,8 @@ impl Open {
             |span, attempts| Back { span, delay: delay.after(attempts, jitter), untried: false };
         if self.left.is_some() {
             let first = self.held.first().map(|span| span.start).filter(|first| *first < end);
+            let overdue = self.held.iter().map(|span| span.start..span.end.min(end));
+            self.overdue.extend(overdue.filter(|span| !span.is_empty()));
             for handed in self.handed.clone() {
                 let span = handed.from_offset..handed.to_offset.unwrap_or(end).min(end);
                 self.give_back(failed(span, handed.deliveries));
