@@ -180,7 +180,7 @@ impl LockRequest {
     pub async fn cancel(mut self) -> Result<()> {
         // The same attempt gets the same claim.
         if self.is_unanswered {
-            self.claim().await?;
+            let _claim_or_holder = self.claim().await?;
         }
         match self.claim {
             Some(claim) => release(&self.client, claim).await,

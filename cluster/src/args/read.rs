@@ -92,7 +92,7 @@ pub struct ReadArgs {
     /// If the node can't prove that its answer is fresh enough, fail instead of waiting
     #[arg(long, conflicts_with_all = ["follow", "unconfirmed"])]
     pub no_wait: bool,
-    /// Read from this node only: its id, or its address
+    /// Read from this node only: its address, or with the permission observe its id
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
     /// How to print records [default: value; json with --output json]
@@ -125,7 +125,7 @@ pub struct TailArgs {
     /// Continue after records that were trimmed before they could be read, and report them on stderr
     #[arg(long)]
     pub skip_trimmed: bool,
-    /// Read from this node only: its id, or its address
+    /// Read from this node only: its address, or with the permission observe its id
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
     /// How to print records [default: value; json with --output json]

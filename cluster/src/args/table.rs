@@ -224,7 +224,7 @@ pub struct RowSource {
     /// Wait until the table has reached this bookmark, which a write or a read at any site has reported
     #[arg(long, value_name = "INCARNATION:OFFSET")]
     pub bookmark: Option<Bookmark>,
-    /// Read from this node only: its id, or its address
+    /// Read from this node only: its address, or with the permission observe its id
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
     /// Print to stderr which node answered, how fresh the answer is, and its bookmark

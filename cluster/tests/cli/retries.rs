@@ -108,6 +108,20 @@ fn idle_workers_and_waiters_for_a_lock_write_nothing() {
 }
 
 #[test]
+fn the_time_that_a_waiter_has_waited_is_recorded_for_the_next_leader() {
+    let cluster = Cluster::of(1);
+    block_on(async {
+        let client = cluster.client();
+        drop(client.lock("job").lease(Duration::from_secs(6)).acquire().await.unwrap());
+        let attempt = client.lock("job").acquire_within(Duration::from_secs(3)).await.unwrap();
+        assert!(matches!(attempt, quorate_client::LockAttempt::Taken(_)));
+        // This is as of the last entry.
+        let left_ms = client.cursor("_locks/job", "lock").await.unwrap().claims[0].lease_left_ms;
+        assert!(left_ms < 4500, "{left_ms}");
+    });
+}
+
+#[test]
 fn jobs_behind_a_hung_one_go_to_an_idle_worker_and_results_stay_exact() {
     let cluster = Cluster::of(1);
     block_on(async {

@@ -1,6 +1,12 @@
 //! Answers a claim that changes nothing without a Raft entry, so that idle workers and waiters for a lock only read.
 
-use quorate_state_machine::{outcome::Outcome, types::GroupId};
+use quorate_state_machine::{
+    clock::Stamp,
+    command::Command,
+    outcome::{Accepted, Outcome},
+    store::ReadView,
+    types::GroupId,
+};
 
 use super::{
     access::Authorized,
@@ -10,7 +16,12 @@ use super::{
 };
 use crate::raft::group::Role;
 
-/// The answer of an accepted command that has no effect, from a linearizable view. `None`: it needs an entry.
+/// A new leader knows only the time of leases that entries have recorded. So a claim that waits for a lease or a
+/// delay gets an entry if the group has had none for this part of the wait, and at least for [`RECORD_AFTER_MS`].
+const RECORD_AFTER_PART: u64 = 5;
+const RECORD_AFTER_MS: u64 = 1000;
+
+/// The outcome of an accepted claim that has no effect, from a linearizable view. `None`: it needs an entry.
 pub(super) async fn answer<A>(
     context: &Context,
     group: GroupId,
@@ -22,12 +33,20 @@ pub(super) async fn answer<A>(
     if replica.group().role() != Role::Leader {
         return Ok(None);
     }
-    let is_accepted = |outcome: &Outcome| outcome.result.is_ok();
     // Most claims get records, and must not wait for a read index first.
-    let guess = replica.group().view()?.without_effect(&command.command, replica.stamps.now())?;
-    if !guess.as_ref().is_some_and(is_accepted) {
+    if rehearse(&replica.group().view()?, &command.command, replica.stamps.now())?.is_none() {
         return Ok(None);
     }
     let view = read::view(context, group, None, deadline).await?;
-    Ok(view.state.without_effect(&command.command, replica.stamps.now())?.filter(is_accepted))
+    rehearse(&view.state, &command.command, replica.stamps.now())
+}
+
+fn rehearse(view: &ReadView, claim: &Command, stamp: Stamp) -> Result<Option<Outcome>, ApiError> {
+    let unrecorded_ms = view.clock_after(stamp).0.saturating_sub(view.clock().map_or(0, |at| at.0));
+    let may_go_unrecorded =
+        |wait_ms: u64| unrecorded_ms < (wait_ms / RECORD_AFTER_PART).max(RECORD_AFTER_MS);
+    Ok(view.without_effect(claim, stamp)?.filter(|outcome| match &outcome.result {
+        Ok(Accepted::Claimed(_, claimed)) => claimed.retry_ms.is_none_or(may_go_unrecorded),
+        _ => false,
+    }))
 }

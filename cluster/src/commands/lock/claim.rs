@@ -46,7 +46,7 @@ pub(super) async fn acquire(
              inner command has not run",
             args.name
         );
-        return Err(Failure::lock_busy(what).advise("leave out the inner quorate lock"));
+        return Err(Failure::lock_busy(what).advise("run the inner command without a lock"));
     }
     let wait = args.wait.unwrap_or(Duration::MAX);
     if !wait.is_zero() {
