@@ -25,9 +25,8 @@ use crate::{
 fn doubts(answer: &Value) -> (Vec<String>, &str) {
     let report = &answer["doubtful_transactions"];
     let candidates = report["candidates"].as_array().unwrap_or_else(|| panic!("{answer:#}"));
-    let line = |it: &Value| {
-        format!("{} {}", it["id"].as_str().unwrap(), it["state"].as_str().unwrap_or("-"))
-    };
+    // A copy that has a commit's cursor, but none of its records yet, doesn't know the id.
+    let line = |it: &Value| ["id", "state"].map(|key| it[key].as_str().unwrap_or("-")).join(" ");
     (candidates.iter().map(line).collect(), report["coverage"].as_str().unwrap())
 }
 
