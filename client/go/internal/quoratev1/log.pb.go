@@ -883,6 +883,8 @@ const (
 	ErrorReason_ERROR_REASON_MISSING_RULE ErrorReason = 4
 	// LOG_NOT_FOUND: no log has the name.
 	ErrorReason_ERROR_REASON_MISSING_LOG ErrorReason = 5
+	// INVALID: the call means a whole topic, and the log is only its partition 0.
+	ErrorReason_ERROR_REASON_PARTITIONED ErrorReason = 6
 )
 
 // Enum value maps for ErrorReason.
@@ -894,6 +896,7 @@ var (
 		3: "ERROR_REASON_EXPIRED_TOKEN",
 		4: "ERROR_REASON_MISSING_RULE",
 		5: "ERROR_REASON_MISSING_LOG",
+		6: "ERROR_REASON_PARTITIONED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":     0,
@@ -902,6 +905,7 @@ var (
 		"ERROR_REASON_EXPIRED_TOKEN":   3,
 		"ERROR_REASON_MISSING_RULE":    4,
 		"ERROR_REASON_MISSING_LOG":     5,
+		"ERROR_REASON_PARTITIONED":     6,
 	}
 )
 
@@ -1343,7 +1347,10 @@ type AppendConditions struct {
 	// The log must be a table. Otherwise INVALID. Releases before 0.8.0 ignore this and `keys`, and have no tables.
 	Table bool `protobuf:"varint,5,opt,name=table,proto3" json:"table,omitempty"`
 	// At most 64, each for another key. They imply `table`, and need the permission `read` too. Otherwise KEY_MISMATCH.
-	Keys          []*KeyCondition `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []*KeyCondition `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The caller means the whole topic of this name. If the log is partition 0 of several, the append is refused with
+	// INVALID and the reason PARTITIONED. Releases before 0.10.0 ignore this.
+	SolePartition bool `protobuf:"varint,7,opt,name=sole_partition,json=solePartition,proto3" json:"sole_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1418,6 +1425,13 @@ func (x *AppendConditions) GetKeys() []*KeyCondition {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *AppendConditions) GetSolePartition() bool {
+	if x != nil {
+		return x.SolePartition
+	}
+	return false
 }
 
 // What the row of a key must be. The batch need not have a record with this key.
@@ -4399,6 +4413,9 @@ type ClaimRequest struct {
 	// CURSOR_MODE_SHARED: maximum number of deliveries of a record. For its last delivery a record gets a claim of its
 	// own, so that another record can't make it fail. 0: no limit. Ignored below format level 6.
 	MaxDeliveries uint32 `protobuf:"varint,9,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
+	// CURSOR_MODE_ORDERED: the worker reads with ReadRequest.compacted. The cursor then misses no compacted record, and a
+	// new one that begins at the oldest record begins at ReadHeader.rows_from. Ignored below format level 15.
+	Compacted     bool `protobuf:"varint,10,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4496,6 +4513,13 @@ func (x *ClaimRequest) GetMaxDeliveries() uint32 {
 	return 0
 }
 
+func (x *ClaimRequest) GetCompacted() bool {
+	if x != nil {
+		return x.Compacted
+	}
+	return false
+}
+
 type ClaimResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent: there is nothing for this worker now.
@@ -4523,9 +4547,13 @@ type ClaimResponse struct {
 	// `next_offset` is then the log's end. Nodes before 0.10.0 don't set it.
 	Full bool `protobuf:"varint,11,opt,name=full,proto3" json:"full,omitempty"`
 	// The group accepts Acknowledgement.untried.
-	TakesUntried  bool `protobuf:"varint,12,opt,name=takes_untried,json=takesUntried,proto3" json:"takes_untried,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TakesUntried bool `protobuf:"varint,12,opt,name=takes_untried,json=takesUntried,proto3" json:"takes_untried,omitempty"`
+	// As in ReadHeader.
+	Partitions uint32 `protobuf:"varint,13,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// The cursor passes over compacted records of a topic, which ClaimRequest.compacted would deliver.
+	SkipsCompacted bool `protobuf:"varint,14,opt,name=skips_compacted,json=skipsCompacted,proto3" json:"skips_compacted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClaimResponse) Reset() {
@@ -4638,6 +4666,20 @@ func (x *ClaimResponse) GetFull() bool {
 func (x *ClaimResponse) GetTakesUntried() bool {
 	if x != nil {
 		return x.TakesUntried
+	}
+	return false
+}
+
+func (x *ClaimResponse) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *ClaimResponse) GetSkipsCompacted() bool {
+	if x != nil {
+		return x.SkipsCompacted
 	}
 	return false
 }
@@ -5221,6 +5263,269 @@ func (x *DescribeCursorsResponse) GetHeader() *ReadHeader {
 	return nil
 }
 
+type ListCursorsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only the logs whose names start with this.
+	LogPrefix string `protobuf:"bytes,1,opt,name=log_prefix,json=logPrefix,proto3" json:"log_prefix,omitempty"`
+	// Only the partitions of this topic. Not together with `log_prefix`.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Only the cursors whose names start with this.
+	CursorPrefix string `protobuf:"bytes,3,opt,name=cursor_prefix,json=cursorPrefix,proto3" json:"cursor_prefix,omitempty"`
+	// Only the cursors with this name. Not together with `cursor_prefix`.
+	Cursor string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// At most this many cursors. 0: 1000, which is also the maximum.
+	PageSize uint32 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// `next_page` of the previous page. Empty for the first page.
+	PageToken   string       `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Consistency *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// As in ListLogsRequest.
+	AllowPartial  bool     `protobuf:"varint,8,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
+	SkipGroups    []uint32 `protobuf:"varint,9,rep,packed,name=skip_groups,json=skipGroups,proto3" json:"skip_groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListCursorsRequest) Reset() {
+	*x = ListCursorsRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListCursorsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListCursorsRequest) ProtoMessage() {}
+
+func (x *ListCursorsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListCursorsRequest.ProtoReflect.Descriptor instead.
+func (*ListCursorsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *ListCursorsRequest) GetLogPrefix() string {
+	if x != nil {
+		return x.LogPrefix
+	}
+	return ""
+}
+
+func (x *ListCursorsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListCursorsRequest) GetCursorPrefix() string {
+	if x != nil {
+		return x.CursorPrefix
+	}
+	return ""
+}
+
+func (x *ListCursorsRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ListCursorsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListCursorsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListCursorsRequest) GetConsistency() *Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return nil
+}
+
+func (x *ListCursorsRequest) GetAllowPartial() bool {
+	if x != nil {
+		return x.AllowPartial
+	}
+	return false
+}
+
+func (x *ListCursorsRequest) GetSkipGroups() []uint32 {
+	if x != nil {
+		return x.SkipGroups
+	}
+	return nil
+}
+
+type ListCursorsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by the log's name, and then by the cursor's. A page may be short, or even empty, before the last one.
+	Cursors []*ListedCursor `protobuf:"bytes,1,rep,name=cursors,proto3" json:"cursors,omitempty"`
+	// Empty on the last page.
+	NextPage string `protobuf:"bytes,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`
+	// As in ListLogsResponse.
+	Headers       []*ReadHeader `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
+	MissingGroups []uint32      `protobuf:"varint,4,rep,packed,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListCursorsResponse) Reset() {
+	*x = ListCursorsResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListCursorsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListCursorsResponse) ProtoMessage() {}
+
+func (x *ListCursorsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListCursorsResponse.ProtoReflect.Descriptor instead.
+func (*ListCursorsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *ListCursorsResponse) GetCursors() []*ListedCursor {
+	if x != nil {
+		return x.Cursors
+	}
+	return nil
+}
+
+func (x *ListCursorsResponse) GetNextPage() string {
+	if x != nil {
+		return x.NextPage
+	}
+	return ""
+}
+
+func (x *ListCursorsResponse) GetHeaders() []*ReadHeader {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *ListCursorsResponse) GetMissingGroups() []uint32 {
+	if x != nil {
+		return x.MissingGroups
+	}
+	return nil
+}
+
+type ListedCursor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// The log's incarnation, and its first and next offset, in the same state as the cursor.
+	Incarnation   uint64      `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	StartOffset   uint64      `protobuf:"varint,3,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	NextOffset    uint64      `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	Cursor        *CursorInfo `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedCursor) Reset() {
+	*x = ListedCursor{}
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedCursor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedCursor) ProtoMessage() {}
+
+func (x *ListedCursor) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedCursor.ProtoReflect.Descriptor instead.
+func (*ListedCursor) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *ListedCursor) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *ListedCursor) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ListedCursor) GetStartOffset() uint64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *ListedCursor) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *ListedCursor) GetCursor() *CursorInfo {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
 type CursorInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5254,7 +5559,7 @@ type CursorInfo struct {
 
 func (x *CursorInfo) Reset() {
 	*x = CursorInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5266,7 +5571,7 @@ func (x *CursorInfo) String() string {
 func (*CursorInfo) ProtoMessage() {}
 
 func (x *CursorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5279,7 +5584,7 @@ func (x *CursorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorInfo.ProtoReflect.Descriptor instead.
 func (*CursorInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CursorInfo) GetName() string {
@@ -5397,7 +5702,7 @@ type CursorJobs struct {
 
 func (x *CursorJobs) Reset() {
 	*x = CursorJobs{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5409,7 +5714,7 @@ func (x *CursorJobs) String() string {
 func (*CursorJobs) ProtoMessage() {}
 
 func (x *CursorJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5422,7 +5727,7 @@ func (x *CursorJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorJobs.ProtoReflect.Descriptor instead.
 func (*CursorJobs) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CursorJobs) GetReady() uint64 {
@@ -5465,7 +5770,7 @@ type CursorCommit struct {
 
 func (x *CursorCommit) Reset() {
 	*x = CursorCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5782,7 @@ func (x *CursorCommit) String() string {
 func (*CursorCommit) ProtoMessage() {}
 
 func (x *CursorCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5795,7 @@ func (x *CursorCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorCommit.ProtoReflect.Descriptor instead.
 func (*CursorCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CursorCommit) GetOffset() uint64 {
@@ -5526,7 +5831,7 @@ type AssignPartitionRequest struct {
 
 func (x *AssignPartitionRequest) Reset() {
 	*x = AssignPartitionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5843,7 @@ func (x *AssignPartitionRequest) String() string {
 func (*AssignPartitionRequest) ProtoMessage() {}
 
 func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5856,7 @@ func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionRequest.ProtoReflect.Descriptor instead.
 func (*AssignPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AssignPartitionRequest) GetLog() string {
@@ -5608,7 +5913,7 @@ type AssignPartitionResponse struct {
 
 func (x *AssignPartitionResponse) Reset() {
 	*x = AssignPartitionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5620,7 +5925,7 @@ func (x *AssignPartitionResponse) String() string {
 func (*AssignPartitionResponse) ProtoMessage() {}
 
 func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5633,7 +5938,7 @@ func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionResponse.ProtoReflect.Descriptor instead.
 func (*AssignPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AssignPartitionResponse) GetAssigned() bool {
@@ -5667,7 +5972,7 @@ type CommitCursorRequest struct {
 
 func (x *CommitCursorRequest) Reset() {
 	*x = CommitCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5679,7 +5984,7 @@ func (x *CommitCursorRequest) String() string {
 func (*CommitCursorRequest) ProtoMessage() {}
 
 func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5692,7 +5997,7 @@ func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
 func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CommitCursorRequest) GetLog() string {
@@ -5747,7 +6052,7 @@ type DecidedCommit struct {
 
 func (x *DecidedCommit) Reset() {
 	*x = DecidedCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +6064,7 @@ func (x *DecidedCommit) String() string {
 func (*DecidedCommit) ProtoMessage() {}
 
 func (x *DecidedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +6077,7 @@ func (x *DecidedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedCommit.ProtoReflect.Descriptor instead.
 func (*DecidedCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DecidedCommit) GetReplacesEpoch() uint64 {
@@ -5793,7 +6098,7 @@ type CommitCursorResponse struct {
 
 func (x *CommitCursorResponse) Reset() {
 	*x = CommitCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5805,7 +6110,7 @@ func (x *CommitCursorResponse) String() string {
 func (*CommitCursorResponse) ProtoMessage() {}
 
 func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5818,7 +6123,7 @@ func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
 func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CommitCursorResponse) GetPosition() []byte {
@@ -5847,7 +6152,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +6164,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +6177,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -5910,7 +6215,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5922,7 +6227,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5935,7 +6240,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -5969,7 +6274,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5981,7 +6286,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5994,7 +6299,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -6051,7 +6356,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6368,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6381,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -6111,7 +6416,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6123,7 +6428,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6136,7 +6441,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -6173,7 +6478,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6185,7 +6490,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6198,7 +6503,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -6242,7 +6547,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6559,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6572,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -6317,7 +6622,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6329,7 +6634,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6342,7 +6647,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -6374,7 +6679,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6386,7 +6691,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6399,7 +6704,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -6480,13 +6785,19 @@ type ReadHeader struct {
 	// Only for a table, which stores its records uncompressed: Kafka's producers have saved at least a quarter of all its
 	// bytes by compression.
 	SentCompressed bool `protobuf:"varint,22,opt,name=sent_compressed,json=sentCompressed,proto3" json:"sent_compressed,omitempty"`
+	// The log is partition 0 of a topic with so many partitions, and the answer covers none of the others. Otherwise 0,
+	// and always 0 before release 0.10.0.
+	Partitions uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// The read begins at the log's start, and leaves out compacted records of a topic. ReadRequest.compacted includes
+	// them. Releases before 0.10.0 don't set it.
+	SkipsCompacted bool `protobuf:"varint,24,opt,name=skips_compacted,json=skipsCompacted,proto3" json:"skips_compacted,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6809,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6822,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -6668,6 +6979,20 @@ func (x *ReadHeader) GetSentCompressed() bool {
 	return false
 }
 
+func (x *ReadHeader) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *ReadHeader) GetSkipsCompacted() bool {
+	if x != nil {
+		return x.SkipsCompacted
+	}
+	return false
+}
+
 // Where to start reading.
 type ReadFrom struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6684,7 +7009,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6696,7 +7021,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6709,7 +7034,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -6803,14 +7128,17 @@ type ReadRequest struct {
 	// Read the log only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,7,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// The packings that the caller can unpack. Other batches are sent plain. `max_bytes` counts plain bytes either way.
-	Packings      []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
+	Packings []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
+	// A table can be read from ReadHeader.rows_from on. Below `start_offset`, the batches then have the records that
+	// compaction has kept, so offsets have gaps there. No effect on other logs. Releases before 0.10.0 ignore this.
+	Compacted     bool `protobuf:"varint,9,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6822,7 +7150,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6835,7 +7163,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -6894,6 +7222,13 @@ func (x *ReadRequest) GetPackings() []Packing {
 	return nil
 }
 
+func (x *ReadRequest) GetCompacted() bool {
+	if x != nil {
+		return x.Compacted
+	}
+	return false
+}
+
 type ReadManyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reads         []*TaggedRead          `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
@@ -6903,7 +7238,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6915,7 +7250,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6928,7 +7263,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -6955,7 +7290,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6967,7 +7302,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6980,7 +7315,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -7039,7 +7374,7 @@ type SmallCall struct {
 
 func (x *SmallCall) Reset() {
 	*x = SmallCall{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7051,7 +7386,7 @@ func (x *SmallCall) String() string {
 func (*SmallCall) ProtoMessage() {}
 
 func (x *SmallCall) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7064,7 +7399,7 @@ func (x *SmallCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallCall.ProtoReflect.Descriptor instead.
 func (*SmallCall) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SmallCall) GetRequest() isSmallCall_Request {
@@ -7201,7 +7536,7 @@ type SmallAnswer struct {
 
 func (x *SmallAnswer) Reset() {
 	*x = SmallAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7213,7 +7548,7 @@ func (x *SmallAnswer) String() string {
 func (*SmallAnswer) ProtoMessage() {}
 
 func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7226,7 +7561,7 @@ func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallAnswer.ProtoReflect.Descriptor instead.
 func (*SmallAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SmallAnswer) GetResponse() isSmallAnswer_Response {
@@ -7354,7 +7689,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7701,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7714,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -7407,7 +7742,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7419,7 +7754,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7432,7 +7767,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -7552,13 +7887,15 @@ type TailRequest struct {
 	// Only in TailMany: a GroupProof may replace the headers while the log doesn't change. Nodes do that for linearizable
 	// tails with the default interval, except on a mirror's copy. Releases before 0.10.0 ignore this.
 	AcceptsProofs bool `protobuf:"varint,9,opt,name=accepts_proofs,json=acceptsProofs,proto3" json:"accepts_proofs,omitempty"`
+	// As in ReadRequest. Not together with `filter`.
+	Compacted     bool `protobuf:"varint,10,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7570,7 +7907,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7583,7 +7920,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -7649,6 +7986,13 @@ func (x *TailRequest) GetAcceptsProofs() bool {
 	return false
 }
 
+func (x *TailRequest) GetCompacted() bool {
+	if x != nil {
+		return x.Compacted
+	}
+	return false
+}
+
 // The fields take effect in their order. Credits and closes for tails that have ended are ignored.
 type TailManyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7663,7 +8007,7 @@ type TailManyRequest struct {
 
 func (x *TailManyRequest) Reset() {
 	*x = TailManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7675,7 +8019,7 @@ func (x *TailManyRequest) String() string {
 func (*TailManyRequest) ProtoMessage() {}
 
 func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7688,7 +8032,7 @@ func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyRequest.ProtoReflect.Descriptor instead.
 func (*TailManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TailManyRequest) GetOpen() []*TaggedTail {
@@ -7723,7 +8067,7 @@ type TaggedTail struct {
 
 func (x *TaggedTail) Reset() {
 	*x = TaggedTail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7735,7 +8079,7 @@ func (x *TaggedTail) String() string {
 func (*TaggedTail) ProtoMessage() {}
 
 func (x *TaggedTail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7748,7 +8092,7 @@ func (x *TaggedTail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedTail.ProtoReflect.Descriptor instead.
 func (*TaggedTail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TaggedTail) GetTag() uint64 {
@@ -7778,7 +8122,7 @@ type TailCredit struct {
 
 func (x *TailCredit) Reset() {
 	*x = TailCredit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7790,7 +8134,7 @@ func (x *TailCredit) String() string {
 func (*TailCredit) ProtoMessage() {}
 
 func (x *TailCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7803,7 +8147,7 @@ func (x *TailCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
 func (*TailCredit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TailCredit) GetTag() uint64 {
@@ -7830,7 +8174,7 @@ type TailManyResponse struct {
 
 func (x *TailManyResponse) Reset() {
 	*x = TailManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7842,7 +8186,7 @@ func (x *TailManyResponse) String() string {
 func (*TailManyResponse) ProtoMessage() {}
 
 func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7855,7 +8199,7 @@ func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyResponse.ProtoReflect.Descriptor instead.
 func (*TailManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TailManyResponse) GetAnswers() []*TailAnswer {
@@ -7883,7 +8227,7 @@ type TailAnswer struct {
 
 func (x *TailAnswer) Reset() {
 	*x = TailAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7895,7 +8239,7 @@ func (x *TailAnswer) String() string {
 func (*TailAnswer) ProtoMessage() {}
 
 func (x *TailAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7908,7 +8252,7 @@ func (x *TailAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailAnswer.ProtoReflect.Descriptor instead.
 func (*TailAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *TailAnswer) GetTag() uint64 {
@@ -8014,7 +8358,7 @@ type GroupProof struct {
 
 func (x *GroupProof) Reset() {
 	*x = GroupProof{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8026,7 +8370,7 @@ func (x *GroupProof) String() string {
 func (*GroupProof) ProtoMessage() {}
 
 func (x *GroupProof) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8039,7 +8383,7 @@ func (x *GroupProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupProof.ProtoReflect.Descriptor instead.
 func (*GroupProof) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GroupProof) GetGroup() uint32 {
@@ -8085,7 +8429,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8097,7 +8441,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8110,7 +8454,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -8185,7 +8529,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8197,7 +8541,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8210,7 +8554,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -8302,7 +8646,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8314,7 +8658,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8327,7 +8671,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -8362,14 +8706,25 @@ type TableLimits struct {
 	// this: check the LogInfo of the answer.
 	DefaultTtlMs *uint64 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
 	// Absent: CLEANUP_POLICY_COMPACT. Needs format level 14. SetTableLimits ignores it, and has a field of its own.
-	Cleanup       *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	Cleanup *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	// The table is the schedule of a log, for its whole life: when a row is due, its record is appended to that log, in the
+	// step that deletes the row. The schedule of `jobs` is named `{jobs}-later`, and that of `{7}/jobs` `{7}/jobs-later`.
+	//
+	// A row's key is the id of the scheduled record. The record's own key is in the header `schedule-key`. The row is due
+	// at the time in the header `schedule-at`, in decimal milliseconds since the Unix epoch, or else Record.ttl_ms after
+	// the row's timestamp. It needs exactly one of the two. The log gets the record with its own key, and without those
+	// headers and Record.ttl_ms.
+	//
+	// Only in CreateLog, which then needs `append` and `configure` on that log. Requires format level 15. Releases before
+	// 0.10.0 ignore this: check the LogInfo of the answer.
+	Schedule      bool `protobuf:"varint,5,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8381,7 +8736,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8394,7 +8749,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -8425,6 +8780,13 @@ func (x *TableLimits) GetCleanup() *Cleanup {
 	return nil
 }
 
+func (x *TableLimits) GetSchedule() bool {
+	if x != nil {
+		return x.Schedule
+	}
+	return false
+}
+
 type Cleanup struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy CleanupPolicy          `protobuf:"varint,1,opt,name=policy,proto3,enum=quorate.v1.CleanupPolicy" json:"policy,omitempty"`
@@ -8439,7 +8801,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8451,7 +8813,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8464,7 +8826,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -8507,7 +8869,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8519,7 +8881,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8532,7 +8894,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -8572,7 +8934,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8584,7 +8946,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8597,7 +8959,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -8661,7 +9023,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8673,7 +9035,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8686,7 +9048,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -8717,7 +9079,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8729,7 +9091,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8742,7 +9104,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -8784,7 +9146,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8796,7 +9158,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8809,7 +9171,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -8859,7 +9221,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8871,7 +9233,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8884,7 +9246,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -8985,7 +9347,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8997,7 +9359,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9010,7 +9372,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -9055,7 +9417,7 @@ type RowBatch struct {
 
 func (x *RowBatch) Reset() {
 	*x = RowBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9067,7 +9429,7 @@ func (x *RowBatch) String() string {
 func (*RowBatch) ProtoMessage() {}
 
 func (x *RowBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9080,7 +9442,7 @@ func (x *RowBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowBatch.ProtoReflect.Descriptor instead.
 func (*RowBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RowBatch) GetRecords() []byte {
@@ -9123,7 +9485,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9135,7 +9497,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9148,7 +9510,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -9218,7 +9580,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9230,7 +9592,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9243,7 +9605,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -9306,7 +9668,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9318,7 +9680,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9331,7 +9693,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -9381,7 +9743,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9393,7 +9755,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9406,7 +9768,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -9472,14 +9834,16 @@ type ErrorDetail struct {
 	Principal string `protobuf:"bytes,20,opt,name=principal,proto3" json:"principal,omitempty"`
 	Rule      string `protobuf:"bytes,21,opt,name=rule,proto3" json:"rule,omitempty"`
 	// With MISSING_LOG: the log's name.
-	Log           string `protobuf:"bytes,22,opt,name=log,proto3" json:"log,omitempty"`
+	Log string `protobuf:"bytes,22,opt,name=log,proto3" json:"log,omitempty"`
+	// With PARTITIONED: the number of partitions.
+	Partitions    uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[106]
+	mi := &file_quorate_v1_log_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9491,7 +9855,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[106]
+	mi := &file_quorate_v1_log_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9504,7 +9868,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{106}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -9661,6 +10025,13 @@ func (x *ErrorDetail) GetLog() string {
 	return ""
 }
 
+func (x *ErrorDetail) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
 var File_quorate_v1_log_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_log_proto_rawDesc = "" +
@@ -9693,14 +10064,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x0eRecordSequence\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x1d\n" +
 	"\n" +
-	"may_resume\x18\x02 \x01(\bR\tmayResume\"\xcc\x02\n" +
+	"may_resume\x18\x02 \x01(\bR\tmayResume\"\xf3\x02\n" +
 	"\x10AppendConditions\x12,\n" +
 	"\x0fexpected_offset\x18\x01 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01\x12&\n" +
 	"\fwriter_epoch\x18\x02 \x01(\x04H\x01R\vwriterEpoch\x88\x01\x01\x125\n" +
 	"\bproducer\x18\x03 \x01(\v2\x14.quorate.v1.ProducerH\x02R\bproducer\x88\x01\x01\x12%\n" +
 	"\vincarnation\x18\x04 \x01(\x04H\x03R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05table\x18\x05 \x01(\bR\x05table\x12,\n" +
-	"\x04keys\x18\x06 \x03(\v2\x18.quorate.v1.KeyConditionR\x04keysB\x12\n" +
+	"\x04keys\x18\x06 \x03(\v2\x18.quorate.v1.KeyConditionR\x04keys\x12%\n" +
+	"\x0esole_partition\x18\a \x01(\bR\rsolePartitionB\x12\n" +
 	"\x10_expected_offsetB\x0f\n" +
 	"\r_writer_epochB\v\n" +
 	"\t_producerB\x0e\n" +
@@ -9963,7 +10335,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05place\"f\n" +
 	"\tNewCursor\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.quorate.v1.CursorModeR\x04mode\x12-\n" +
-	"\x05start\x18\x02 \x01(\v2\x17.quorate.v1.CursorPlaceR\x05start\"\xb3\x02\n" +
+	"\x05start\x18\x02 \x01(\v2\x17.quorate.v1.CursorPlaceR\x05start\"\xd1\x02\n" +
 	"\fClaimRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
@@ -9974,8 +10346,10 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vmax_records\x18\a \x01(\rR\n" +
 	"maxRecords\x12-\n" +
 	"\x06create\x18\b \x01(\v2\x15.quorate.v1.NewCursorR\x06create\x12%\n" +
-	"\x0emax_deliveries\x18\t \x01(\rR\rmaxDeliveriesB\x0e\n" +
-	"\f_incarnation\"\xc1\x03\n" +
+	"\x0emax_deliveries\x18\t \x01(\rR\rmaxDeliveries\x12\x1c\n" +
+	"\tcompacted\x18\n" +
+	" \x01(\bR\tcompactedB\x0e\n" +
+	"\f_incarnation\"\x8a\x04\n" +
 	"\rClaimResponse\x12\x19\n" +
 	"\x05claim\x18\x01 \x01(\x04H\x00R\x05claim\x88\x01\x01\x12.\n" +
 	"\x06handed\x18\x02 \x03(\v2\x16.quorate.v1.HandedSpanR\x06handed\x12\x16\n" +
@@ -9990,7 +10364,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05stamp\x18\n" +
 	" \x01(\v2\x11.quorate.v1.StampR\x05stamp\x12\x12\n" +
 	"\x04full\x18\v \x01(\bR\x04full\x12#\n" +
-	"\rtakes_untried\x18\f \x01(\bR\ftakesUntriedB\b\n" +
+	"\rtakes_untried\x18\f \x01(\bR\ftakesUntried\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\r \x01(\rR\n" +
+	"partitions\x12'\n" +
+	"\x0fskips_compacted\x18\x0e \x01(\bR\x0eskipsCompactedB\b\n" +
 	"\x06_claimB\x11\n" +
 	"\x0f_retry_after_ms\"}\n" +
 	"\n" +
@@ -10049,7 +10427,32 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x17DescribeCursorsResponse\x120\n" +
 	"\acursors\x18\x01 \x03(\v2\x16.quorate.v1.CursorInfoR\acursors\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x12.\n" +
-	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xa1\x04\n" +
+	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xc3\x02\n" +
+	"\x12ListCursorsRequest\x12\x1d\n" +
+	"\n" +
+	"log_prefix\x18\x01 \x01(\tR\tlogPrefix\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12#\n" +
+	"\rcursor_prefix\x18\x03 \x01(\tR\fcursorPrefix\x12\x16\n" +
+	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12\x1b\n" +
+	"\tpage_size\x18\x05 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\x129\n" +
+	"\vconsistency\x18\a \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12#\n" +
+	"\rallow_partial\x18\b \x01(\bR\fallowPartial\x12\x1f\n" +
+	"\vskip_groups\x18\t \x03(\rR\n" +
+	"skipGroups\"\xbf\x01\n" +
+	"\x13ListCursorsResponse\x122\n" +
+	"\acursors\x18\x01 \x03(\v2\x18.quorate.v1.ListedCursorR\acursors\x12\x1b\n" +
+	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x120\n" +
+	"\aheaders\x18\x03 \x03(\v2\x16.quorate.v1.ReadHeaderR\aheaders\x12%\n" +
+	"\x0emissing_groups\x18\x04 \x03(\rR\rmissingGroups\"\xb6\x01\n" +
+	"\fListedCursor\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12!\n" +
+	"\fstart_offset\x18\x03 \x01(\x04R\vstartOffset\x12\x1f\n" +
+	"\vnext_offset\x18\x04 \x01(\x04R\n" +
+	"nextOffset\x12.\n" +
+	"\x06cursor\x18\x05 \x01(\v2\x16.quorate.v1.CursorInfoR\x06cursor\"\xa1\x04\n" +
 	"\n" +
 	"CursorInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
@@ -10151,7 +10554,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1b\n" +
-	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\x9d\x06\n" +
+	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xe6\x06\n" +
 	"\n" +
 	"ReadHeader\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
@@ -10177,7 +10580,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\adrained\x18\x13 \x01(\bR\adrained\x12\x1a\n" +
 	"\breplicas\x18\x14 \x03(\tR\breplicas\x12 \n" +
 	"\trows_from\x18\x15 \x01(\x04H\x01R\browsFrom\x88\x01\x01\x12'\n" +
-	"\x0fsent_compressed\x18\x16 \x01(\bR\x0esentCompressedB\t\n" +
+	"\x0fsent_compressed\x18\x16 \x01(\bR\x0esentCompressed\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x17 \x01(\rR\n" +
+	"partitions\x12'\n" +
+	"\x0fskips_compacted\x18\x18 \x01(\bR\x0eskipsCompactedB\t\n" +
 	"\a_age_msB\f\n" +
 	"\n" +
 	"_rows_from\"\x99\x01\n" +
@@ -10186,7 +10593,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\ftimestamp_ms\x18\x02 \x01(\x04H\x00R\vtimestampMs\x12\x14\n" +
 	"\x04last\x18\x03 \x01(\x04H\x00R\x04last\x120\n" +
 	"\x13record_timestamp_ms\x18\x04 \x01(\x12H\x00R\x11recordTimestampMsB\x06\n" +
-	"\x04from\"\xda\x02\n" +
+	"\x04from\"\xf8\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
 	"\x04from\x18\x02 \x01(\v2\x14.quorate.v1.ReadFromR\x04from\x12 \n" +
@@ -10196,7 +10603,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x05 \x01(\x04R\bmaxBytes\x129\n" +
 	"\vconsistency\x18\x06 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
 	"\vincarnation\x18\a \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12/\n" +
-	"\bpackings\x18\b \x03(\x0e2\x13.quorate.v1.PackingR\bpackingsB\f\n" +
+	"\bpackings\x18\b \x03(\x0e2\x13.quorate.v1.PackingR\bpackings\x12\x1c\n" +
+	"\tcompacted\x18\t \x01(\bR\tcompactedB\f\n" +
 	"\n" +
 	"_to_offsetB\x0e\n" +
 	"\f_incarnation\"?\n" +
@@ -10239,7 +10647,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tcall_read\x18\x04 \x01(\x0e2\x14.quorate.v1.CallReadH\x00R\bcallRead\x121\n" +
 	"\x04rows\x18\x05 \x01(\v2\x1b.quorate.v1.GetKeysResponseH\x00R\x04rows\x12-\n" +
 	"\x04call\x18\x06 \x01(\v2\x17.quorate.v1.SmallAnswerH\x00R\x04callB\b\n" +
-	"\x06result\"\x93\x03\n" +
+	"\x06result\"\xb1\x03\n" +
 	"\vTailRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
 	"\x04from\x18\x02 \x01(\v2\x14.quorate.v1.ReadFromR\x04from\x129\n" +
@@ -10249,7 +10657,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x06filter\x18\x06 \x01(\v2\x15.quorate.v1.KeyFilterR\x06filter\x12!\n" +
 	"\foffsets_only\x18\a \x01(\bR\voffsetsOnly\x12/\n" +
 	"\bpackings\x18\b \x03(\x0e2\x13.quorate.v1.PackingR\bpackings\x12%\n" +
-	"\x0eaccepts_proofs\x18\t \x01(\bR\racceptsProofsB\x0e\n" +
+	"\x0eaccepts_proofs\x18\t \x01(\bR\racceptsProofs\x12\x1c\n" +
+	"\tcompacted\x18\n" +
+	" \x01(\bR\tcompactedB\x0e\n" +
 	"\f_incarnation\"\x85\x01\n" +
 	"\x0fTailManyRequest\x12*\n" +
 	"\x04open\x18\x01 \x03(\v2\x16.quorate.v1.TaggedTailR\x04open\x120\n" +
@@ -10311,12 +10721,13 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x03Row\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.quorate.v1.RecordR\x06record\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12!\n" +
-	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\"\xf1\x01\n" +
+	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\"\x8d\x02\n" +
 	"\vTableLimits\x12 \n" +
 	"\tmax_bytes\x18\x01 \x01(\x04H\x00R\bmaxBytes\x88\x01\x01\x12/\n" +
 	"\x11keep_deletions_ms\x18\x02 \x01(\x04H\x01R\x0fkeepDeletionsMs\x88\x01\x01\x12)\n" +
 	"\x0edefault_ttl_ms\x18\x03 \x01(\x04H\x02R\fdefaultTtlMs\x88\x01\x01\x12-\n" +
-	"\acleanup\x18\x04 \x01(\v2\x13.quorate.v1.CleanupR\acleanupB\f\n" +
+	"\acleanup\x18\x04 \x01(\v2\x13.quorate.v1.CleanupR\acleanup\x12\x1a\n" +
+	"\bschedule\x18\x05 \x01(\bR\bscheduleB\f\n" +
 	"\n" +
 	"_max_bytesB\x14\n" +
 	"\x12_keep_deletions_msB\x11\n" +
@@ -10414,7 +10825,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x16SetTableLimitsResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\x99\a\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xb9\a\n" +
 	"\vErrorDetail\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ErrorKindR\x04kind\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12*\n" +
@@ -10441,7 +10852,10 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x13 \x01(\x0e2\x17.quorate.v1.ErrorReasonR\x06reason\x12\x1c\n" +
 	"\tprincipal\x18\x14 \x01(\tR\tprincipal\x12\x12\n" +
 	"\x04rule\x18\x15 \x01(\tR\x04rule\x12\x10\n" +
-	"\x03log\x18\x16 \x01(\tR\x03logB\x0f\n" +
+	"\x03log\x18\x16 \x01(\tR\x03log\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x17 \x01(\rR\n" +
+	"partitionsB\x0f\n" +
 	"\r_start_offsetB\x0e\n" +
 	"\f_next_offsetB\x0f\n" +
 	"\r_writer_epochB\x10\n" +
@@ -10547,20 +10961,21 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xc8\x01\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xe6\x01\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_MALFORMED_BATCH\x10\x01\x12\x1c\n" +
 	"\x18ERROR_REASON_MISSING_KEY\x10\x02\x12\x1e\n" +
 	"\x1aERROR_REASON_EXPIRED_TOKEN\x10\x03\x12\x1d\n" +
 	"\x19ERROR_REASON_MISSING_RULE\x10\x04\x12\x1c\n" +
-	"\x18ERROR_REASON_MISSING_LOG\x10\x05*\xac\x01\n" +
+	"\x18ERROR_REASON_MISSING_LOG\x10\x05\x12\x1c\n" +
+	"\x18ERROR_REASON_PARTITIONED\x10\x06*\xac\x01\n" +
 	"\x0eArchiveFailure\x12\x1f\n" +
 	"\x1bARCHIVE_FAILURE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eARCHIVE_FAILURE_NOT_CONFIGURED\x10\x01\x12\x1e\n" +
 	"\x1aARCHIVE_FAILURE_UNREADABLE\x10\x02\x12\x18\n" +
 	"\x14ARCHIVE_FAILURE_SLOW\x10\x03\x12\x1b\n" +
-	"\x17ARCHIVE_FAILURE_DAMAGED\x10\x042\xe9\x10\n" +
+	"\x17ARCHIVE_FAILURE_DAMAGED\x10\x042\xb9\x11\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -10579,7 +10994,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05Claim\x12\x18.quorate.v1.ClaimRequest\x1a\x19.quorate.v1.ClaimResponse\x12N\n" +
 	"\vAcknowledge\x12\x1e.quorate.v1.AcknowledgeRequest\x1a\x1f.quorate.v1.AcknowledgeResponse\x12Z\n" +
 	"\x0fAssignPartition\x12\".quorate.v1.AssignPartitionRequest\x1a#.quorate.v1.AssignPartitionResponse\x12Z\n" +
-	"\x0fDescribeCursors\x12\".quorate.v1.DescribeCursorsRequest\x1a#.quorate.v1.DescribeCursorsResponse\x12H\n" +
+	"\x0fDescribeCursors\x12\".quorate.v1.DescribeCursorsRequest\x1a#.quorate.v1.DescribeCursorsResponse\x12N\n" +
+	"\vListCursors\x12\x1e.quorate.v1.ListCursorsRequest\x1a\x1f.quorate.v1.ListCursorsResponse\x12H\n" +
 	"\tSetCursor\x12\x1c.quorate.v1.SetCursorRequest\x1a\x1d.quorate.v1.SetCursorResponse\x12Q\n" +
 	"\fCommitCursor\x12\x1f.quorate.v1.CommitCursorRequest\x1a .quorate.v1.CommitCursorResponse\x12Q\n" +
 	"\fDeleteCursor\x12\x1f.quorate.v1.DeleteCursorRequest\x1a .quorate.v1.DeleteCursorResponse\x12;\n" +
@@ -10606,7 +11022,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
 	(Ack)(0),                        // 1: quorate.v1.Ack
@@ -10678,57 +11094,60 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*AcknowledgeResponse)(nil),     // 67: quorate.v1.AcknowledgeResponse
 	(*DescribeCursorsRequest)(nil),  // 68: quorate.v1.DescribeCursorsRequest
 	(*DescribeCursorsResponse)(nil), // 69: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 70: quorate.v1.CursorInfo
-	(*CursorJobs)(nil),              // 71: quorate.v1.CursorJobs
-	(*CursorCommit)(nil),            // 72: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 73: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 74: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 75: quorate.v1.CommitCursorRequest
-	(*DecidedCommit)(nil),           // 76: quorate.v1.DecidedCommit
-	(*CommitCursorResponse)(nil),    // 77: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 78: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 79: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 80: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 81: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 82: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 83: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 84: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 85: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 86: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 87: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 88: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 89: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 90: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 91: quorate.v1.TaggedRead
-	(*SmallCall)(nil),               // 92: quorate.v1.SmallCall
-	(*SmallAnswer)(nil),             // 93: quorate.v1.SmallAnswer
-	(*ReadManyResponse)(nil),        // 94: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 95: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 96: quorate.v1.TailRequest
-	(*TailManyRequest)(nil),         // 97: quorate.v1.TailManyRequest
-	(*TaggedTail)(nil),              // 98: quorate.v1.TaggedTail
-	(*TailCredit)(nil),              // 99: quorate.v1.TailCredit
-	(*TailManyResponse)(nil),        // 100: quorate.v1.TailManyResponse
-	(*TailAnswer)(nil),              // 101: quorate.v1.TailAnswer
-	(*GroupProof)(nil),              // 102: quorate.v1.GroupProof
-	(*ReadResponse)(nil),            // 103: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 104: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 105: quorate.v1.Row
-	(*TableLimits)(nil),             // 106: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 107: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 108: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 109: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 110: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 111: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 112: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 113: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 114: quorate.v1.ScanTableResponse
-	(*RowBatch)(nil),                // 115: quorate.v1.RowBatch
-	(*DeleteRowsRequest)(nil),       // 116: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 117: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 118: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 119: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 120: quorate.v1.ErrorDetail
+	(*ListCursorsRequest)(nil),      // 70: quorate.v1.ListCursorsRequest
+	(*ListCursorsResponse)(nil),     // 71: quorate.v1.ListCursorsResponse
+	(*ListedCursor)(nil),            // 72: quorate.v1.ListedCursor
+	(*CursorInfo)(nil),              // 73: quorate.v1.CursorInfo
+	(*CursorJobs)(nil),              // 74: quorate.v1.CursorJobs
+	(*CursorCommit)(nil),            // 75: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 76: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 77: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 78: quorate.v1.CommitCursorRequest
+	(*DecidedCommit)(nil),           // 79: quorate.v1.DecidedCommit
+	(*CommitCursorResponse)(nil),    // 80: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 81: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 82: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 83: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 84: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 85: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 86: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 87: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 88: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 89: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 90: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 91: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 92: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 93: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 94: quorate.v1.TaggedRead
+	(*SmallCall)(nil),               // 95: quorate.v1.SmallCall
+	(*SmallAnswer)(nil),             // 96: quorate.v1.SmallAnswer
+	(*ReadManyResponse)(nil),        // 97: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 98: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 99: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 100: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 101: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 102: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 103: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 104: quorate.v1.TailAnswer
+	(*GroupProof)(nil),              // 105: quorate.v1.GroupProof
+	(*ReadResponse)(nil),            // 106: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 107: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 108: quorate.v1.Row
+	(*TableLimits)(nil),             // 109: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 110: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 111: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 112: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 113: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 114: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 115: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 116: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 117: quorate.v1.ScanTableResponse
+	(*RowBatch)(nil),                // 118: quorate.v1.RowBatch
+	(*DeleteRowsRequest)(nil),       // 119: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 120: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 121: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 122: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 123: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	15,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -10746,7 +11165,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	23,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	24,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	120, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	123, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	22,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	65,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -10754,7 +11173,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
 	37,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
 	36,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	109, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	112, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
 	34,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
 	33,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
 	32,  // 26: quorate.v1.LogInfo.quota:type_name -> quorate.v1.StorageQuota
@@ -10763,16 +11182,16 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	4,   // 29: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
 	37,  // 30: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
 	36,  // 31: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	106, // 32: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	109, // 32: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
 	34,  // 33: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
 	31,  // 34: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
 	30,  // 35: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	84,  // 36: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	87,  // 36: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
 	31,  // 37: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	87,  // 38: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	84,  // 39: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	90,  // 38: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	87,  // 39: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
 	31,  // 40: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	87,  // 41: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	90,  // 41: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
 	30,  // 42: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
 	30,  // 43: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
 	30,  // 44: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
@@ -10796,161 +11215,167 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	64,  // 62: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
 	65,  // 63: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
 	30,  // 64: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	84,  // 65: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	70,  // 66: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	87,  // 67: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
-	3,   // 68: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	78,  // 69: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	79,  // 70: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	72,  // 71: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	71,  // 72: quorate.v1.CursorInfo.jobs:type_name -> quorate.v1.CursorJobs
-	72,  // 73: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	76,  // 74: quorate.v1.CommitCursorRequest.decided:type_name -> quorate.v1.DecidedCommit
-	30,  // 75: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 76: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	58,  // 77: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	79,  // 78: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	70,  // 79: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	30,  // 80: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 81: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	4,   // 82: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	5,   // 83: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	85,  // 84: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	7,   // 85: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	6,   // 86: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	86,  // 87: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	37,  // 88: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	88,  // 89: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	84,  // 90: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	0,   // 91: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
-	91,  // 92: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	89,  // 93: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	111, // 94: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	92,  // 95: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
-	40,  // 96: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
-	68,  // 97: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
-	60,  // 98: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
-	66,  // 99: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
-	75,  // 100: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
-	82,  // 101: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
-	28,  // 102: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
-	41,  // 103: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
-	69,  // 104: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
-	61,  // 105: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
-	67,  // 106: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
-	77,  // 107: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
-	83,  // 108: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
-	29,  // 109: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
-	95,  // 110: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	103, // 111: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	120, // 112: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	8,   // 113: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	112, // 114: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	93,  // 115: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
-	88,  // 116: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	84,  // 117: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	110, // 118: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	0,   // 119: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
-	98,  // 120: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
-	99,  // 121: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
-	96,  // 122: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
-	101, // 123: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
-	103, // 124: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	120, // 125: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
-	103, // 126: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
-	102, // 127: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
-	87,  // 128: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	104, // 129: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	105, // 130: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	17,  // 131: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	21,  // 132: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
-	14,  // 133: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	107, // 134: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
-	9,   // 135: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	107, // 136: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	36,  // 137: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	106, // 138: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	84,  // 139: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	87,  // 140: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	105, // 141: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	84,  // 142: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	87,  // 143: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	105, // 144: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	115, // 145: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
-	1,   // 146: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	30,  // 147: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	106, // 148: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	108, // 149: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	31,  // 150: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 151: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	11,  // 152: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	10,  // 153: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	86,  // 154: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	30,  // 155: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	87,  // 156: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	13,  // 157: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	12,  // 158: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	38,  // 159: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	40,  // 160: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	42,  // 161: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	44,  // 162: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	46,  // 163: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	48,  // 164: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	52,  // 165: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	56,  // 166: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	54,  // 167: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	50,  // 168: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	23,  // 169: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	26,  // 170: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	28,  // 171: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	60,  // 172: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	66,  // 173: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	73,  // 174: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	68,  // 175: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	80,  // 176: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	75,  // 177: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	82,  // 178: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	89,  // 179: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	90,  // 180: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	96,  // 181: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	97,  // 182: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	111, // 183: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	113, // 184: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	118, // 185: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	116, // 186: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	39,  // 187: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	41,  // 188: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	43,  // 189: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	45,  // 190: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	47,  // 191: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	49,  // 192: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	53,  // 193: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	57,  // 194: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	55,  // 195: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	51,  // 196: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	24,  // 197: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	27,  // 198: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	29,  // 199: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	61,  // 200: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	67,  // 201: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	74,  // 202: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	69,  // 203: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	81,  // 204: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	77,  // 205: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	83,  // 206: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	103, // 207: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	94,  // 208: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	103, // 209: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	100, // 210: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	112, // 211: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	114, // 212: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	119, // 213: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	117, // 214: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	187, // [187:215] is the sub-list for method output_type
-	159, // [159:187] is the sub-list for method input_type
-	159, // [159:159] is the sub-list for extension type_name
-	159, // [159:159] is the sub-list for extension extendee
-	0,   // [0:159] is the sub-list for field type_name
+	87,  // 65: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	73,  // 66: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	90,  // 67: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	87,  // 68: quorate.v1.ListCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	72,  // 69: quorate.v1.ListCursorsResponse.cursors:type_name -> quorate.v1.ListedCursor
+	90,  // 70: quorate.v1.ListCursorsResponse.headers:type_name -> quorate.v1.ReadHeader
+	73,  // 71: quorate.v1.ListedCursor.cursor:type_name -> quorate.v1.CursorInfo
+	3,   // 72: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
+	81,  // 73: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	82,  // 74: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	75,  // 75: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	74,  // 76: quorate.v1.CursorInfo.jobs:type_name -> quorate.v1.CursorJobs
+	75,  // 77: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	79,  // 78: quorate.v1.CommitCursorRequest.decided:type_name -> quorate.v1.DecidedCommit
+	30,  // 79: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 80: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	58,  // 81: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	82,  // 82: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	73,  // 83: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	30,  // 84: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 85: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	4,   // 86: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	5,   // 87: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	88,  // 88: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	7,   // 89: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	6,   // 90: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	89,  // 91: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	37,  // 92: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	91,  // 93: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	87,  // 94: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	0,   // 95: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
+	94,  // 96: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	92,  // 97: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	114, // 98: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	95,  // 99: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
+	40,  // 100: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
+	68,  // 101: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
+	60,  // 102: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
+	66,  // 103: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
+	78,  // 104: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
+	85,  // 105: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
+	28,  // 106: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
+	41,  // 107: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
+	69,  // 108: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
+	61,  // 109: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
+	67,  // 110: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
+	80,  // 111: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
+	86,  // 112: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
+	29,  // 113: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
+	98,  // 114: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	106, // 115: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	123, // 116: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	8,   // 117: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	115, // 118: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	96,  // 119: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
+	91,  // 120: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	87,  // 121: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	113, // 122: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	0,   // 123: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
+	101, // 124: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	102, // 125: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	99,  // 126: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	104, // 127: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	106, // 128: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	123, // 129: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	106, // 130: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
+	105, // 131: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
+	90,  // 132: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	107, // 133: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	108, // 134: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	17,  // 135: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	21,  // 136: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	14,  // 137: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	110, // 138: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	9,   // 139: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	110, // 140: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	36,  // 141: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	109, // 142: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	87,  // 143: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	90,  // 144: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	108, // 145: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	87,  // 146: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	90,  // 147: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	108, // 148: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	118, // 149: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
+	1,   // 150: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	30,  // 151: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	109, // 152: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	111, // 153: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	31,  // 154: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	30,  // 155: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	11,  // 156: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	10,  // 157: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	89,  // 158: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	30,  // 159: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	90,  // 160: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	13,  // 161: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	12,  // 162: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	38,  // 163: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	40,  // 164: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	42,  // 165: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	44,  // 166: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	46,  // 167: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	48,  // 168: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	52,  // 169: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	56,  // 170: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	54,  // 171: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	50,  // 172: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	23,  // 173: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	26,  // 174: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	28,  // 175: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	60,  // 176: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	66,  // 177: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	76,  // 178: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	68,  // 179: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	70,  // 180: quorate.v1.LogService.ListCursors:input_type -> quorate.v1.ListCursorsRequest
+	83,  // 181: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	78,  // 182: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	85,  // 183: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	92,  // 184: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	93,  // 185: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	99,  // 186: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	100, // 187: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	114, // 188: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	116, // 189: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	121, // 190: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	119, // 191: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	39,  // 192: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	41,  // 193: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	43,  // 194: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	45,  // 195: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	47,  // 196: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	49,  // 197: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	53,  // 198: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	57,  // 199: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	55,  // 200: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	51,  // 201: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	24,  // 202: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	27,  // 203: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	29,  // 204: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	61,  // 205: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	67,  // 206: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	77,  // 207: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	69,  // 208: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	71,  // 209: quorate.v1.LogService.ListCursors:output_type -> quorate.v1.ListCursorsResponse
+	84,  // 210: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	80,  // 211: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	86,  // 212: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	106, // 213: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	97,  // 214: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	106, // 215: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	103, // 216: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	115, // 217: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	117, // 218: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	122, // 219: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	120, // 220: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	192, // [192:221] is the sub-list for method output_type
+	163, // [163:192] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -10985,22 +11410,22 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[47].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[51].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[56].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[61].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[62].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[68].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[71].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[73].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{
 		(*SmallCall_DescribeLog)(nil),
 		(*SmallCall_DescribeCursors)(nil),
 		(*SmallCall_Claim)(nil),
@@ -11009,7 +11434,7 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallCall_DeleteCursor)(nil),
 		(*SmallCall_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[79].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{
 		(*SmallAnswer_DescribeLog)(nil),
 		(*SmallAnswer_DescribeCursors)(nil),
 		(*SmallAnswer_Claim)(nil),
@@ -11018,31 +11443,31 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallAnswer_DeleteCursor)(nil),
 		(*SmallAnswer_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 		(*ReadAnswer_Call)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[87].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[85].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{
 		(*TailAnswer_Ok)(nil),
 		(*TailAnswer_Error)(nil),
 		(*TailAnswer_Quiet)(nil),
 		(*TailAnswer_Proof)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[88].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[89].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[92].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[93].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[97].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[99].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[95].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[96].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[100].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[102].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[103].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[104].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[105].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[106].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[107].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[109].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -11051,7 +11476,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   107,
+			NumMessages:   110,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -57,6 +57,7 @@ const (
 	LogService_Acknowledge_FullMethodName     = "/quorate.v1.LogService/Acknowledge"
 	LogService_AssignPartition_FullMethodName = "/quorate.v1.LogService/AssignPartition"
 	LogService_DescribeCursors_FullMethodName = "/quorate.v1.LogService/DescribeCursors"
+	LogService_ListCursors_FullMethodName     = "/quorate.v1.LogService/ListCursors"
 	LogService_SetCursor_FullMethodName       = "/quorate.v1.LogService/SetCursor"
 	LogService_CommitCursor_FullMethodName    = "/quorate.v1.LogService/CommitCursor"
 	LogService_DeleteCursor_FullMethodName    = "/quorate.v1.LogService/DeleteCursor"
@@ -130,6 +131,9 @@ type LogServiceClient interface {
 	AssignPartition(ctx context.Context, in *AssignPartitionRequest, opts ...grpc.CallOption) (*AssignPartitionResponse, error)
 	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(ctx context.Context, in *DescribeCursorsRequest, opts ...grpc.CallOption) (*DescribeCursorsResponse, error)
+	// Lists the cursors of many logs, one page at a time. It leaves out the logs whose cursors DescribeCursors would not
+	// show the caller. Releases before 0.10.0 lack this call.
+	ListCursors(ctx context.Context, in *ListCursorsRequest, opts ...grpc.CallOption) (*ListCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(ctx context.Context, in *SetCursorRequest, opts ...grpc.CallOption) (*SetCursorResponse, error)
 	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
@@ -346,6 +350,16 @@ func (c *logServiceClient) DescribeCursors(ctx context.Context, in *DescribeCurs
 	return out, nil
 }
 
+func (c *logServiceClient) ListCursors(ctx context.Context, in *ListCursorsRequest, opts ...grpc.CallOption) (*ListCursorsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListCursorsResponse)
+	err := c.cc.Invoke(ctx, LogService_ListCursors_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *logServiceClient) SetCursor(ctx context.Context, in *SetCursorRequest, opts ...grpc.CallOption) (*SetCursorResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetCursorResponse)
@@ -549,6 +563,9 @@ type LogServiceServer interface {
 	AssignPartition(context.Context, *AssignPartitionRequest) (*AssignPartitionResponse, error)
 	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(context.Context, *DescribeCursorsRequest) (*DescribeCursorsResponse, error)
+	// Lists the cursors of many logs, one page at a time. It leaves out the logs whose cursors DescribeCursors would not
+	// show the caller. Releases before 0.10.0 lack this call.
+	ListCursors(context.Context, *ListCursorsRequest) (*ListCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(context.Context, *SetCursorRequest) (*SetCursorResponse, error)
 	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
@@ -642,6 +659,9 @@ func (UnimplementedLogServiceServer) AssignPartition(context.Context, *AssignPar
 }
 func (UnimplementedLogServiceServer) DescribeCursors(context.Context, *DescribeCursorsRequest) (*DescribeCursorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeCursors not implemented")
+}
+func (UnimplementedLogServiceServer) ListCursors(context.Context, *ListCursorsRequest) (*ListCursorsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListCursors not implemented")
 }
 func (UnimplementedLogServiceServer) SetCursor(context.Context, *SetCursorRequest) (*SetCursorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetCursor not implemented")
@@ -992,6 +1012,24 @@ func _LogService_DescribeCursors_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LogService_ListCursors_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListCursorsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).ListCursors(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_ListCursors_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).ListCursors(ctx, req.(*ListCursorsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _LogService_SetCursor_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetCursorRequest)
 	if err := dec(in); err != nil {
@@ -1217,6 +1255,10 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeCursors",
 			Handler:    _LogService_DescribeCursors_Handler,
+		},
+		{
+			MethodName: "ListCursors",
+			Handler:    _LogService_ListCursors_Handler,
 		},
 		{
 			MethodName: "SetCursor",
