@@ -184,6 +184,8 @@ type AppendPart struct {
 
 	// The log must be a table.
 	table bool
+	// The log must not be partition 0 of several.
+	solePartition bool
 	// The client has chosen the producer for this call.
 	ownProducer bool
 }
@@ -193,6 +195,7 @@ func (p AppendPart) onlyChecks() bool { return len(p.Records) == 0 && len(p.If) 
 func (p AppendPart) conditions() *pb.AppendConditions {
 	conditions := p.Options.toWire()
 	conditions.Table = p.table || len(p.If) > 0
+	conditions.SolePartition = p.solePartition
 	for _, condition := range p.If {
 		conditions.Keys = append(conditions.Keys, &pb.KeyCondition{Key: []byte(condition.Key), Offset: condition.Offset})
 	}

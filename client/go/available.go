@@ -22,25 +22,38 @@ type AvailableLogs struct {
 // and names them. A log that is not listed may exist in one of those groups. It fails if no group is available, or if
 // one is unavailable and the nodes run a release before 0.9.0.
 func (c *Client) AvailableLogs(ctx context.Context, prefix string, consistency Consistency) (AvailableLogs, error) {
-	var all AvailableLogs
+	listed, lacksFirstSite, err := c.availableLogs(ctx, prefix, consistency)
+	if err != nil {
+		return AvailableLogs{}, err
+	}
+	all := AvailableLogs{MissingGroups: listed.MissingGroups, LacksFirstSite: lacksFirstSite}
+	for _, log := range listed.Logs {
+		all.Logs = append(all.Logs, logFromWire(log))
+	}
+	return all, nil
+}
+
+// All pages as one.
+func (c *Client) availableLogs(
+	ctx context.Context, prefix string, consistency Consistency,
+) (all *pb.ListLogsResponse, lacksFirstSite bool, _ *Error) {
+	all = &pb.ListLogsResponse{}
 	for page := ""; ; {
-		answer, lacksFirstSite, err := c.listPage(ctx, consistency, &pb.ListLogsRequest{
+		answer, pageLacksFirstSite, err := c.listPage(ctx, consistency, &pb.ListLogsRequest{
 			Prefix: prefix, PageToken: page, Consistency: consistency.toWire(),
 			AllowPartial: true, SkipGroups: all.MissingGroups,
 		})
 		if err != nil {
-			return AvailableLogs{}, err
+			return nil, false, err
 		}
-		all.LacksFirstSite = all.LacksFirstSite || lacksFirstSite
-		for _, log := range answer.Logs {
-			all.Logs = append(all.Logs, logFromWire(log))
-		}
+		lacksFirstSite = lacksFirstSite || pageLacksFirstSite
+		all.Logs = append(all.Logs, answer.Logs...)
 		// A node of an earlier release doesn't repeat what the earlier pages lacked.
 		missing := slices.Concat(all.MissingGroups, answer.MissingGroups)
 		slices.Sort(missing)
 		all.MissingGroups = slices.Compact(missing)
 		if page = answer.NextPage; page == "" {
-			return all, nil
+			return all, lacksFirstSite, nil
 		}
 	}
 }

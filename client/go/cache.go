@@ -80,7 +80,11 @@ func (t *Table) Cached(ctx context.Context, options CacheOptions) (*Cache, error
 		return nil, refusal
 	}
 	running, stop := context.WithCancel(t.client.root)
-	c := &Cache{table: t, prefix: options.Prefix, floor: readLevelFromWire(lowest.Given), stop: stop, rows: map[string]Row{}}
+	// Reads that go to the cluster must cover the same partition as those from memory.
+	c := &Cache{
+		table: t.Partition(0), prefix: options.Prefix, floor: readLevelFromWire(lowest.Given), stop: stop,
+		rows: map[string]Row{},
+	}
 	c.prove(began, follower.Header())
 	var failure *Error
 	for failure == nil && !c.synced {

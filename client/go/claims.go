@@ -70,7 +70,7 @@ type Claimed struct {
 // Claim gives a worker records to work on. They don't come with the answer: read them from any replica. Most programs
 // use [Client.Consume] instead.
 func (c *Client) Claim(ctx context.Context, log, cursor string, options ClaimOptions) (Claimed, error) {
-	claimed, err := c.claim(ctx, log, cursor, options, 0)
+	claimed, err := c.claim(ctx, log, cursor, options, workerTerms{})
 	if err != nil {
 		return Claimed{}, err
 	}
@@ -86,9 +86,16 @@ type claimAnswer struct {
 	takesUntried bool
 }
 
-// maxDeliveries limits the deliveries of a record. 0: no limit.
+// What the client's own workers add to a claim.
+type workerTerms struct {
+	// Limits the deliveries of a record. 0: no limit.
+	maxDeliveries int
+	// The worker belongs to a topic, and so reads compacted records too.
+	ofTopic bool
+}
+
 func (c *Client) claim(
-	ctx context.Context, log, cursor string, options ClaimOptions, maxDeliveries int,
+	ctx context.Context, log, cursor string, options ClaimOptions, terms workerTerms,
 ) (claimAnswer, *Error) {
 	if options.Attempt == [16]byte{} {
 		options.Attempt = NewProducerID()
@@ -100,7 +107,8 @@ func (c *Client) claim(
 		Attempt:       options.Attempt[:],
 		Worker:        options.Worker,
 		MaxRecords:    uint32(max(options.MaxRecords, 0)),
-		MaxDeliveries: uint32(maxDeliveries),
+		MaxDeliveries: uint32(terms.maxDeliveries),
+		Compacted:     terms.ofTopic,
 	}
 	if options.Lease > 0 {
 		request.LeaseMs = wholeMilliseconds(options.Lease)
@@ -113,6 +121,12 @@ func (c *Client) claim(
 		return claimAnswer{}, err
 	}
 	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
+	if terms.ofTopic {
+		c.warnOfCompacted(log, answer.SkipsCompacted, "format level 15; finish the upgrade to 0.10.0")
+	} else {
+		c.warnOfPartitions(log, answer.Partitions, "Client.ConsumeTopic")
+		c.warnOfCompacted(log, answer.SkipsCompacted, "Client.ConsumeTopic")
+	}
 	claimed := Claimed{
 		Claim:       answer.GetClaim(),
 		Holder:      answer.Holder,

@@ -104,6 +104,8 @@ type Client struct {
 	route Route
 	// Set in the variant that a worker uses. Its calls have no default deadline, and report their failures here.
 	outage *outage
+	// A topic's name means its partition 0 ([Client.AsLogs]).
+	asLogs bool
 }
 
 // What a client shares with its variants ([Client.WithRoute]).
@@ -132,6 +134,8 @@ type core struct {
 	appendStreams atomic.Int64
 	// The cluster has had a table, so its nodes check conditions on keys ([Client.requireTables]).
 	hasTables atomic.Bool
+	// The keys are the warnings that were given.
+	warned sync.Map
 	// All producers that are open.
 	producers map[*Producer]struct{}
 	// All consumers that are open.
@@ -179,7 +183,9 @@ func New(options Options) (*Client, error) {
 }
 
 // WithRoute returns the same client, with another route for its reads. Closing one closes both.
-func (c *Client) WithRoute(route Route) *Client { return &Client{core: c.core, route: route} }
+func (c *Client) WithRoute(route Route) *Client {
+	return &Client{core: c.core, route: route, asLogs: c.asLogs}
+}
 
 // Close delivers everything that was passed to [Client.Append] and to producers, for at most [Options.Timeout], and
 // then closes the client with its producers, consumers, readers, tailers and connections. No goroutine of the client is

@@ -162,7 +162,7 @@ func (c *Client) ConsumeWith(
 
 func (c *Client) newConsumer(log, cursor string, options ConsumeOptions, jobs JobOptions) *Consumer {
 	root, stop := context.WithCancel(c.root)
-	persistent := &Client{core: c.core, route: c.route, outage: &outage{report: options.OnOutage}}
+	persistent := &Client{core: c.core, route: c.route, outage: &outage{report: options.OnOutage}, asLogs: true}
 	return &Consumer{
 		client:     c,
 		persistent: persistent,

@@ -216,6 +216,7 @@ func (c *Client) describeCursors(
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.DescribeCursorsResponse, error) {
 			return stub.DescribeCursors(ctx, request)
 		}))
+	c.warnOfPartitions(log, answer.GetHeader().GetPartitions(), "Client.ListCursors or TopicLag")
 	return answer, err
 }
 

@@ -130,12 +130,12 @@ func (d *Delivery) move(ctx context.Context, attempts int, message string) (*Dea
 	// Drops the rest of a character that the cut has split.
 	message = strings.ToValidUTF8(message[:min(len(message), maxDeadLetterErrorBytes)], "")
 	letter := DeadLetter{Offset: record.Offset, Log: c.options.DeadLetterLog, Attempts: attempts, Error: message}
-	part := AppendPart{Log: letter.Log, Records: []Record{letter.label(record.Record, c.log, c.cursor)}}
-	var err *Error
-	if c.partition != nil {
-		err = d.moveInSteps(ctx, part)
-	} else {
-		_, err = d.append(ctx, []AppendPart{part}, letter.Log)
+	labeled := letter.label(record.Record, c.log, c.cursor, true)
+	err := d.moveAs(ctx, labeled)
+	isRefused := err != nil && err.Effect == EffectNone && (err.Kind == ErrInvalid || err.Kind == ErrUnsupported)
+	if isRefused && labeled.hasLargeHeaders() && !record.hasLargeHeaders() {
+		// A node may run a release before 0.9.0.
+		err = d.moveAs(ctx, letter.label(record.Record, c.log, c.cursor, false))
 	}
 	// ErrAlreadyAcknowledged means that an earlier call has moved it, and ended before the answer came.
 	if err != nil && err.Kind != ErrAlreadyAcknowledged {
@@ -149,6 +149,15 @@ func (d *Delivery) move(ctx context.Context, attempts int, message string) (*Dea
 		report(letter)
 	}
 	return &letter, nil
+}
+
+func (d *Delivery) moveAs(ctx context.Context, letter Record) *Error {
+	part := AppendPart{Log: d.consumer.options.DeadLetterLog, Records: []Record{letter}}
+	if d.consumer.partition != nil {
+		return d.moveInSteps(ctx, part)
+	}
+	_, err := d.append(ctx, []AppendPart{part}, part.Log)
+	return err
 }
 
 // Appends a dead letter to a log in any group, and then acknowledges the record. A crash in between loses nothing.
@@ -171,10 +180,11 @@ func (d *Delivery) moveInSteps(ctx context.Context, part AppendPart) *Error {
 	if err := acknowledge(); err != nil {
 		return err
 	}
-	// A repetition under the same claim has the same producer, so it appends nothing.
-	hash := sha256.Sum256(fmt.Appendln(nil, c.log, d.claim.incarnation, c.cursor, d.claim.number, d.offsets().From))
+	// All SDKs derive the producer from the record's origin, so a repetition by any worker appends nothing. The log
+	// reports a reused sequence if the first copy has other attempts or another error.
+	hash := sha256.Sum256(fmt.Appendf(nil, "%s %d %s %d", c.log, d.claim.incarnation, c.cursor, d.offsets().From))
 	part.Options.Producer = ProducerID(hash[:])
-	if _, err := c.persistent.appendStep(ctx, nil, []AppendPart{part}, nil); err != nil {
+	if _, err := c.persistent.appendStep(ctx, nil, []AppendPart{part}, nil); err != nil && err.Kind != ErrSequenceReused {
 		return err
 	}
 	step.Done = []Offsets{d.offsets()}
@@ -194,7 +204,7 @@ func (d *Delivery) moveInSteps(ctx context.Context, part AppendPart) *Error {
 }
 
 // Adds headers with the record's origin, as far as they fit.
-func (l DeadLetter) label(record Record, log, cursor string) Record {
+func (l DeadLetter) label(record Record, log, cursor string, allowsLargeHeaders bool) Record {
 	origin := []Header{
 		{"dead-letter-log", []byte(log)},
 		{"dead-letter-offset", strconv.AppendUint(nil, l.Offset, 10)},
@@ -213,9 +223,7 @@ func (l DeadLetter) label(record Record, log, cursor string) Record {
 	own := record.Headers
 	for _, added := range [][]Header{origin, origin[:len(origin)-1]} {
 		record.Headers = slices.Concat(own, added)
-		// The record's own headers show that the cluster accepts large ones. Otherwise it may not.
-		isAccepted := original.hasLargeHeaders() || !record.hasLargeHeaders()
-		if isAccepted && record.check() == nil {
+		if (allowsLargeHeaders || !record.hasLargeHeaders()) && record.check() == nil {
 			return record
 		}
 	}

@@ -226,6 +226,7 @@ func TestDeadLetterGetsTheHeadersThatFit(t *testing.T) {
 	} {
 		withCluster(t, func(t *testing.T, cluster *fakeCluster) {
 			cluster.state.create("dead")
+			cluster.state.limitsHeaders = true
 			client := cluster.client()
 			_, err := client.Append(t.Context(), "l", test.record)
 			check(t, err)

@@ -34,6 +34,12 @@
 //
 // A topic spreads its records over several logs, its partitions. A [TopicProducer] chooses the partition by key, and the
 // workers of [Client.ConsumeTopic] share the partitions, so the records of each key are processed in order.
+// [Client.ReadTopic], [Client.TailTopic] and [Client.ScanTopic] read all partitions. Calls for one log cover only
+// partition 0 if they are given a topic's name, and warn of that once through package log/slog.
+//
+// # Scheduled records
+//
+// A [Schedule] appends a record after a delay or at a time, and can list and cancel the records that wait.
 //
 // # Administration
 //
@@ -78,6 +84,7 @@
 //	tables, table, write     creating tables; getting rows; changing them
 //	scanner, follower, cache a range of rows; the same with its changes; the same in memory
 //	cursors, claims          single calls about cursors, and about claims on their records
+//	cursorlist               the cursors of many logs
 //	consumer, work           a worker; how it claims and reads records
 //	claimsize, outage        how many records it claims; how it reports outages
 //	delivery, deadletter     acknowledging records; records that keep failing
@@ -87,6 +94,13 @@
 //	lock, lockrequest        a lock that is held; taking it
 //	lockrenewal              keeps its lease, and decides when it is lost
 //	topic, topiccreate       a topic's stored form, and finding its partitions; creating one
+//	topicchange, topiclist   growing and deleting a topic; listing topics
+//	topicattributes          the attributes that those changes write
+//	topicreader, topictailer reading all partitions; following them
+//	topicscan, topiccursors  their rows, merged by key; their cursors
+//	search, topicwrite       which partitions have a key; writing to those
+//	warnings                 calls that cover less than their topic
+//	schedule, scheduled      records for later; their stored form
 //	topicproducer            appending by key; partitioner maps keys to partitions
 //	topicconsumer, partition a worker on a topic; how it takes, serves and hands over one partition
 //	turns                    keeps a crash from using up the attempts of other partitions

@@ -128,6 +128,8 @@ type Error struct {
 	wrongCluster bool
 	// The topic exists, but the log of one of its partitions does not.
 	lostPartition bool
+	// The call means a whole topic, and its log is only partition 0.
+	partitioned bool
 	// The call failed only because another one did.
 	secondary bool
 }
@@ -192,6 +194,30 @@ func (e *Error) withEffect(effect Effect) *Error {
 	return &changed
 }
 
+// The same error, with a message that begins with its context.
+func (e *Error) within(format string, args ...any) *Error {
+	changed := *e
+	changed.Message = fmt.Sprintf(format, args...) + ": " + e.Message
+	return &changed
+}
+
+// The same error with the name of a partition, or nil. That of a lost partition has the name already.
+func (e *Error) inPartition(topic string, index int) *Error {
+	if e == nil || e.lostPartition {
+		return e
+	}
+	return e.within("partition %d of %q", index, topic)
+}
+
+// The error of an exported call of this package, or nil.
+func asError(failure error) *Error {
+	var err *Error
+	if failure != nil && !errors.As(failure, &err) {
+		return newError(ErrInternal, "%v", failure)
+	}
+	return err
+}
+
 func (e *Error) at(to endpoint) *Error {
 	changed := *e
 	changed.Endpoint = to.String()
@@ -244,6 +270,7 @@ func fromDetail(detail *pb.ErrorDetail) *Error {
 		Stamp:        stampFromWire(detail.Stamp),
 		header:       detail.Header,
 		fromNode:     true,
+		partitioned:  detail.Reason == pb.ErrorReason_ERROR_REASON_PARTITIONED,
 	}
 	age := detail.AgeMs
 	if age == nil && detail.Header != nil {

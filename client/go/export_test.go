@@ -32,3 +32,9 @@ func (r RetryDelay) After(attempts int, jitter float64) time.Duration {
 
 // AppendStreams counts the open append streams.
 func (c *Client) AppendStreams() int64 { return c.appendStreams.Load() }
+
+// ScheduleName is empty if the log can't have a schedule.
+func ScheduleName(log string) string {
+	name, _ := scheduleName(log)
+	return name
+}

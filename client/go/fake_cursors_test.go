@@ -314,6 +314,10 @@ func (s *fakeState) appendStep(request *pb.AppendMultiRequest) ([]*pb.AppendedPa
 		if s.logs[part.Log] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_LOG_NOT_FOUND)
 		}
+		hasManyHeaders := func(record *pb.Record) bool { return len(record.Headers) > 64 }
+		if s.limitsHeaders && slices.ContainsFunc(decodeBatch(part.Batch).Records, hasManyHeaders) {
+			return nil, refusal(pb.ErrorKind_ERROR_KIND_INVALID)
+		}
 		producer := part.GetConditions().GetProducer()
 		if producer.GetSequence() > 0 && s.logs[part.Log].producers[string(producer.Id)] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_PRODUCER_UNKNOWN)

@@ -174,7 +174,7 @@ func (r *lockRequest) prepare(ctx context.Context) error {
 }
 
 func (r *lockRequest) claim(ctx context.Context) *Error {
-	answer, err := r.client.claim(ctx, r.log, lockCursor, r.options, 0)
+	answer, err := r.client.claim(ctx, r.log, lockCursor, r.options, workerTerms{})
 	if err == nil || err.Effect == EffectUnknown {
 		r.claimed, r.unanswered = answer.Claimed, err != nil
 	}

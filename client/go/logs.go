@@ -271,8 +271,15 @@ func (c *Client) TrimLog(ctx context.Context, name string, before uint64, option
 // DeleteLog deletes a log with all its records. The call is not repeated after a lost answer, because it could delete a
 // log that was created in the meantime.
 func (c *Client) DeleteLog(ctx context.Context, name string, options ChangeOptions) error {
-	request := &pb.DeleteLogRequest{Name: name, Incarnation: optional(options.Incarnation)}
-	answer, at, err := perform(ctx, c, writeCall(name, false), unary(c, true,
+	if err := c.deleteLog(ctx, name, options.Incarnation, false); err != nil {
+		return err
+	}
+	return nil
+}
+
+func (c *Client) deleteLog(ctx context.Context, name string, incarnation uint64, repeatable bool) *Error {
+	request := &pb.DeleteLogRequest{Name: name, Incarnation: optional(incarnation)}
+	answer, at, err := perform(ctx, c, writeCall(name, repeatable), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.DeleteLogResponse, error) {
 			return stub.DeleteLog(ctx, request)
 		}))

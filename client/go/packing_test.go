@@ -114,7 +114,7 @@ func TestAReaderThatCannotUnpackABatchRetriesWithoutPackings(t *testing.T) {
 	}
 	packed := pack(compressible)
 	packed.Bytes = packed.Bytes[1:]
-	progress.push([]*pb.StoredBatch{{Count: 1, Packed: packed}})
+	progress.push(&pb.ReadResponse{Batches: []*pb.StoredBatch{{Count: 1, Packed: packed}}})
 	if _, err := progress.pop(); err == nil || !err.Retryable || progress.packings() != nil {
 		t.Fatal(err, progress.packings())
 	}

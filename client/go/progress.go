@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -32,6 +33,12 @@ func FromTime(at time.Time) Start { return Start{startTime, uint64(max(at.UnixMi
 // FromLast starts with the last n records.
 func FromLast(n uint64) Start { return Start{startLast, n} }
 
+// FromOldest starts with the oldest record that can be read.
+func FromOldest() Start { return FromLast(math.MaxUint64) }
+
+// FromEnd starts after the newest record.
+func FromEnd() Start { return FromLast(0) }
+
 func (s Start) toWire() *pb.ReadFrom {
 	switch s.kind {
 	case startOffset:
@@ -45,31 +52,41 @@ func (s Start) toWire() *pb.ReadFrom {
 	}
 }
 
-// The offset that this means in the state that the header describes. nil for a time: only the first batch shows its
-// offset.
-func (s Start) resolve(header *pb.ReadHeader, otherwise uint64) *uint64 {
-	offset := otherwise
-	switch s.kind {
-	case startOffset:
-		offset = s.value
-	case startTime:
-		return nil
-	case startLast:
-		offset = max(header.NextOffset-min(s.value, header.NextOffset), header.StartOffset)
-	}
-	return &offset
-}
-
 // A reader's progress through a log. Returns every record once and in order, whatever the streams repeat or leave out.
 // No I/O.
 type progress struct {
-	// The offset after the last popped batch. nil until the first batch, if the read started at a time.
+	// The offset after the last popped batch or gap. nil until the first batch, if the read started at a time.
 	next     *uint64
 	received []*pb.StoredBatch
 	// The records of the last popped batch. The next one reuses the slice, but not the bytes that it points to.
 	decoded []ReadRecord
 	// A batch could not be unpacked. The nodes' decoder accepts some malformed frames that this client's refuses.
 	needsPlain bool
+	// The read includes compacted records.
+	compacted bool
+	// The node has sent such records, so offsets may have gaps. A log can become a table while it is being read.
+	allowsGaps bool
+}
+
+// Sets the first offset from the stream's first message. For a time, only the first batch shows that offset.
+func (p *progress) begin(start Start, compacted bool, first *pb.ReadResponse) *Error {
+	header := first.Header
+	oldest := header.StartOffset
+	p.compacted = compacted
+	if compacted && header.RowsFrom != nil {
+		oldest = min(oldest, *header.RowsFrom)
+	}
+	switch start.kind {
+	case startOffset:
+		p.next = &start.value
+	case startLast:
+		p.next = new(max(header.NextOffset-min(start.value, header.NextOffset), oldest))
+		// Older nodes ignore the request for compacted records, and would leave them out.
+		if *p.next < header.StartOffset && first.FilteredTo == nil {
+			return newError(ErrUnsupported, "node %d can't read compacted records; upgrade it to 0.10.0", header.ServedBy)
+		}
+	}
+	return nil
 }
 
 // The packings to ask for on the next stream.
@@ -86,7 +103,14 @@ type readBatch struct {
 	bytes   int
 }
 
-func (p *progress) push(batches []*pb.StoredBatch) { p.received = append(p.received, batches...) }
+func (p *progress) push(response *pb.ReadResponse) {
+	p.received = append(p.received, response.Batches...)
+	if p.compacted && response.FilteredTo != nil {
+		p.allowsGaps = true
+		// An empty batch marks the end of a gap, which counts only after the batches before it.
+		p.received = append(p.received, &pb.StoredBatch{FirstOffset: *response.FilteredTo})
+	}
+}
 
 // The next batch, without records that were returned before. It has no records if there is none. An error means that
 // the stream can't be trusted: everything that it has sent is dropped. The slice is valid until the next call.
@@ -131,12 +155,15 @@ func (p *progress) take(stored *pb.StoredBatch) (readBatch, *Error) {
 			// A repetition.
 			return readBatch{}, nil
 		}
-		if from > *p.next {
+		if from > *p.next && !p.allowsGaps {
 			return readBatch{}, newError(ErrCorrupt, "the answer lacks the records from offset %d to %d", *p.next, from)
 		}
-		from = *p.next
+		from = max(from, *p.next)
 	}
 	if from >= to {
+		if p.allowsGaps && p.next != nil {
+			p.next = &to
+		}
 		return readBatch{}, nil
 	}
 	if err := p.decode(stored); err != nil {

@@ -39,7 +39,8 @@ func drain(t *testing.T, progress *progress) ([]uint64, *Error) {
 
 func TestRepetitionsAreCutOff(t *testing.T) {
 	progress := progress{next: new(uint64(4))}
-	progress.push([]*pb.StoredBatch{stored(0, 2), stored(2, 6), stored(2, 6), stored(6, 7), stored(5, 9)})
+	batches := []*pb.StoredBatch{stored(0, 2), stored(2, 6), stored(2, 6), stored(6, 7), stored(5, 9)}
+	progress.push(&pb.ReadResponse{Batches: batches})
 	offsets, err := drain(t, &progress)
 	if err != nil || !slices.Equal(offsets, []uint64{4, 5, 6, 7, 8}) {
 		t.Errorf("%v %v", offsets, err)
@@ -48,7 +49,7 @@ func TestRepetitionsAreCutOff(t *testing.T) {
 
 func TestNothingAfterAGapIsReturned(t *testing.T) {
 	progress := progress{next: new(uint64(0))}
-	progress.push([]*pb.StoredBatch{stored(0, 2), stored(3, 4), stored(2, 3)})
+	progress.push(&pb.ReadResponse{Batches: []*pb.StoredBatch{stored(0, 2), stored(3, 4), stored(2, 3)}})
 	offsets, err := drain(t, &progress)
 	if err == nil || err.Kind != ErrCorrupt || !slices.Equal(offsets, []uint64{0, 1}) {
 		t.Errorf("%v %v", offsets, err)
@@ -65,9 +66,27 @@ func TestDamagedBatchesAreNotReturned(t *testing.T) {
 	foreign.BatchCrc32C = checksum(foreign.Batch)
 	for _, batch := range []*pb.StoredBatch{short, foreign} {
 		progress := progress{next: new(uint64(0))}
-		progress.push([]*pb.StoredBatch{batch})
+		progress.push(&pb.ReadResponse{Batches: []*pb.StoredBatch{batch}})
 		if offsets, err := drain(t, &progress); err == nil || len(offsets) > 0 {
 			t.Errorf("%v %v", offsets, err)
 		}
+	}
+}
+
+func TestGapsAmongCompactedRecordsCountOnlyAfterTheBatchesBeforeThem(t *testing.T) {
+	progress := progress{next: new(uint64(0)), compacted: true}
+	progress.push(&pb.ReadResponse{Batches: []*pb.StoredBatch{stored(1, 2), stored(4, 6)}, FilteredTo: new(uint64(9))})
+	if offsets, err := drain(t, &progress); err != nil || !slices.Equal(offsets, []uint64{1, 4, 5}) || *progress.next != 9 {
+		t.Errorf("%v %v, next %d", offsets, err, *progress.next)
+	}
+}
+
+func TestNodeThatIgnoresTheRequestForCompactedRecordsIsRefused(t *testing.T) {
+	first := &pb.ReadResponse{Header: &pb.ReadHeader{StartOffset: 5, NextOffset: 7, RowsFrom: new(uint64(0))}}
+	if err := new(progress).begin(FromOldest(), true, first); err == nil || err.Kind != ErrUnsupported {
+		t.Error(err)
+	}
+	if err := new(progress).begin(FromLast(2), true, first); err != nil {
+		t.Error(err)
 	}
 }

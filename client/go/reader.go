@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -27,6 +28,8 @@ type ReadOptions struct {
 	Consistency Consistency
 	// Incarnation is the only one of the log that is read. 0: any.
 	Incarnation uint64
+	// Compacted includes the records that a table has kept of its trimmed ones, so offsets may have gaps.
+	Compacted bool
 
 	session *Session
 }
@@ -69,6 +72,7 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 		MaxBytes:    options.MaxBytes,
 		Incarnation: optional(options.Incarnation),
 		Packings:    r.progress.packings(),
+		Compacted:   options.Compacted,
 	}
 	first, err := withinSession(ctx, options.session, log, options.Consistency,
 		func(required Consistency) (*pb.ReadResponse, *pb.ReadHeader, *Error) {
@@ -84,8 +88,13 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 		return nil, err
 	}
 	r.header = first.Header
-	r.progress.next = options.From.resolve(r.header, r.header.StartOffset)
-	r.progress.push(first.Batches)
+	if err := r.progress.begin(cmp.Or(options.From, FromOldest()), options.Compacted, first); err != nil {
+		r.Close()
+		return nil, err
+	}
+	c.warnOfPartitions(log, r.header.Partitions, "Client.ReadTopic")
+	c.warnOfCompacted(log, r.header.SkipsCompacted, "Client.ReadTopic or ReadOptions.Compacted")
+	r.progress.push(first)
 	r.end = r.header.NextOffset
 	if options.To > 0 {
 		r.end = min(r.end, options.To)
@@ -197,7 +206,7 @@ func (r *Reader) fetch(ctx context.Context) *Error {
 	case err != nil:
 		return err
 	case response != nil:
-		r.progress.push(response.Batches)
+		r.progress.push(response)
 		return nil
 	case r.progress.next == nil:
 		// There is no record with this time or a later one.
@@ -249,5 +258,6 @@ func (r *Reader) rest() streamRequest {
 		Consistency: consistency.toWire(),
 		Incarnation: optional(r.header.Incarnation),
 		Packings:    r.progress.packings(),
+		Compacted:   r.options.Compacted,
 	})
 }

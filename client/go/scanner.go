@@ -58,6 +58,7 @@ func (t *Table) Scan(ctx context.Context, options ScanOptions) (*Scanner, error)
 	if err != nil {
 		return nil, err
 	}
+	t.client.warnOfPartitions(t.name, s.header.Partitions, "Client.ScanTopic")
 	return s, nil
 }
 

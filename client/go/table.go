@@ -10,6 +10,10 @@ import (
 // Table is a log that also keeps the latest record of each key, as a [Row]. Rows stay until they are deleted or expire,
 // even if their records are trimmed. A key is any string of at most 4 KiB; it need not be UTF-8.
 //
+// If the name is that of a topic with several partitions, gets and writes search all of them, which needs the
+// permission read. The newest row of a key wins, and a write changes every partition that has the key. A new key goes
+// to the partition of [PartitionFor]. Scans, followers and caches cover only partition 0; see [Client.ScanTopic].
+//
 // Calls fail with [ErrInvalid] if the log is not a table. All methods may be called from several goroutines.
 type Table struct {
 	client *Client
@@ -28,6 +32,11 @@ func (s *Session) Table(name string) *Table { return &Table{client: s.client, se
 // WithIncarnation returns the same table, whose calls fail with [ErrLogRecreated] unless it has this incarnation.
 func (t *Table) WithIncarnation(incarnation uint64) *Table {
 	return &Table{t.client, t.session, t.name, incarnation}
+}
+
+// Partition returns one partition of the topic that has the table's name. Its calls use no other partition.
+func (t *Table) Partition(index int) *Table {
+	return &Table{t.client.AsLogs(), t.session, partitionName(t.name, index), t.incarnation}
 }
 
 // Row is the latest record of a key. Only a scan by offset returns deleted ones.
@@ -63,7 +72,8 @@ type Found struct {
 	Local bool
 }
 
-// FoundMany is the answer about several keys, all from one state.
+// FoundMany is the answer about several keys, all from one state of their log. The header of a topic's answer is that
+// of the first row's partition.
 type FoundMany struct {
 	// Rows are in the order of the request. Keys without a row are left out.
 	Rows   []Row
@@ -86,14 +96,12 @@ func (t *Table) Get(ctx context.Context, key string, consistency Consistency) (F
 }
 
 // GetMany returns the rows of up to 1,000 keys. It fails with [ErrInvalid] if they are larger than 4 MiB together.
+//
+// If a partition of a topic can't be read, the call fails unless the others have all the keys.
 func (t *Table) GetMany(ctx context.Context, keys []string, consistency Consistency) (FoundMany, error) {
 	ctx, cancel := t.client.limited(ctx)
 	defer cancel()
-	answer, err := withinSession(ctx, t.session, t.name, t.withDefaults(consistency),
-		func(required Consistency) (*pb.GetKeysResponse, *pb.ReadHeader, *Error) {
-			answer, err := t.getKeys(ctx, keys, required)
-			return answer, answer.GetHeader(), err
-		})
+	answer, err := t.getOrSearch(ctx, keys, consistency)
 	if err != nil {
 		return FoundMany{}, err
 	}
@@ -104,7 +112,16 @@ func (t *Table) GetMany(ctx context.Context, keys []string, consistency Consiste
 	return found, nil
 }
 
-func (t *Table) getKeys(ctx context.Context, keys []string, required Consistency) (*pb.GetKeysResponse, *Error) {
+// Gets keys from this one log.
+func (t *Table) getKeys(ctx context.Context, keys []string, consistency Consistency) (*pb.GetKeysResponse, *Error) {
+	return withinSession(ctx, t.session, t.name, t.withDefaults(consistency),
+		func(required Consistency) (*pb.GetKeysResponse, *pb.ReadHeader, *Error) {
+			answer, err := t.sendGet(ctx, keys, required)
+			return answer, answer.GetHeader(), err
+		})
+}
+
+func (t *Table) sendGet(ctx context.Context, keys []string, required Consistency) (*pb.GetKeysResponse, *Error) {
 	request := &pb.GetKeysRequest{Log: t.name, Consistency: required.toWire(), Incarnation: optional(t.incarnation)}
 	for _, key := range keys {
 		request.Keys = append(request.Keys, []byte(key))

@@ -39,6 +39,8 @@ type TailOptions struct {
 	ResumeTimeout time.Duration
 	// Patience is an alias of ResumeTimeout, and is used if that is not set.
 	Patience time.Duration
+	// Compacted includes the records that a table has kept of its trimmed ones, so offsets may have gaps.
+	Compacted bool
 
 	session *Session
 	// For a [Follower]. The tail then has rows instead of batches.
@@ -80,6 +82,8 @@ func (c *Client) Tail(ctx context.Context, log string, options TailOptions) (*Ta
 	if err != nil {
 		return nil, err
 	}
+	c.warnOfPartitions(log, t.header.Partitions, "Client.TailTopic")
+	c.warnOfCompacted(log, t.header.SkipsCompacted, "Client.TailTopic or TailOptions.Compacted")
 	return t, nil
 }
 
@@ -100,11 +104,15 @@ func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Ta
 		// 0 would mean the node's default.
 		HeaderIntervalMs: max(uint64(options.HeaderInterval/time.Millisecond), 1),
 		Packings:         acceptedPackings,
+		Compacted:        options.Compacted,
 	}}
 	for {
 		first, err := t.open(ctx, c)
 		if err == nil {
-			t.progress.next = t.options.From.resolve(first.Header, first.Header.NextOffset)
+			if err := t.progress.begin(cmp.Or(t.options.From, FromEnd()), options.Compacted, first); err != nil {
+				t.Close()
+				return nil, err
+			}
 			t.note(first)
 			return t, nil
 		}
@@ -222,7 +230,7 @@ func (t *Tailer) fetch(ctx context.Context) *Error {
 	response, err := t.feed.next(ctx, t.rest)
 	switch {
 	case err != nil && t.progress.next != nil && t.skipTrimmed(*t.progress.next, err):
-		t.progress = progress{next: err.StartOffset}
+		t.progress = progress{next: err.StartOffset, compacted: t.progress.compacted}
 		return nil
 	case err != nil:
 		return err
@@ -255,8 +263,8 @@ func (t *Tailer) note(response *pb.ReadResponse) {
 			})
 		}
 	}
-	t.progress.push(response.Batches)
-	if response.FilteredTo != nil {
+	t.progress.push(response)
+	if t.request.Filter != nil && response.FilteredTo != nil {
 		t.rows, t.progress.next = append(t.rows, response.Rows...), response.FilteredTo
 	}
 }
@@ -282,5 +290,6 @@ func (t *Tailer) rest() streamRequest {
 		HeaderIntervalMs: t.request.HeaderIntervalMs,
 		Filter:           t.request.Filter,
 		Packings:         t.progress.packings(),
+		Compacted:        t.request.Compacted,
 	})
 }

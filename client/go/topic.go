@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,12 +15,16 @@ const MaxPartitions = 10_000
 
 // The attributes in which a topic is stored. proto/src/topics.rs explains them.
 const (
-	attributeID          = "kafka.id"
-	attributePartitions  = "kafka.partitions"
-	attributeCreated     = "kafka.created"
-	attributeCreating    = "kafka.creating"
-	attributeDeleting    = "kafka.deleting"
-	attributePartitionOf = "kafka.partition_of"
+	attributeID            = "kafka.id"
+	attributePartitions    = "kafka.partitions"
+	attributeCreated       = "kafka.created"
+	attributeCreating      = "kafka.creating"
+	attributeDeleting      = "kafka.deleting"
+	attributePartitionOf   = "kafka.partition_of"
+	attributeGrownFrom     = "kafka.grown_from"
+	attributeCompacts      = "kafka.compacts"
+	attributeSaved         = "kafka.saved"
+	attributeSettingPrefix = "kafka.config."
 )
 
 const (
@@ -54,14 +59,18 @@ func (c *Client) DescribeTopic(ctx context.Context, name string) (TopicInfo, err
 	partitions := make([]PartitionInfo, found.partitions)
 	// The errors are part of the result.
 	_ = forPartitions(0, found.partitions, func(index int) *Error {
-		if log, err := c.findPartition(ctx, found, index); err != nil {
-			partitions[index] = PartitionInfo{LogInfo{Name: found.logName(index)}, err}
-		} else {
-			partitions[index].LogInfo = logFromWire(log)
-		}
+		partitions[index] = c.describePartition(ctx, found, index)
 		return nil
 	})
 	return TopicInfo{name, partitions}, nil
+}
+
+func (c *Client) describePartition(ctx context.Context, found topic, index int) PartitionInfo {
+	log, err := c.findPartition(ctx, found, index)
+	if err != nil {
+		return PartitionInfo{LogInfo{Name: found.logName(index)}, err}
+	}
+	return PartitionInfo{LogInfo: logFromWire(log)}
 }
 
 // A topic, as its first log describes it.
@@ -108,11 +117,27 @@ func topicOf(first *pb.LogInfo) (topic, *Error) {
 
 func (t topic) id() string { return attribute(t.first, attributeID) }
 
-func (t topic) logName(index int) string {
+func (t topic) logName(index int) string { return partitionName(t.first.Name, index) }
+
+func partitionName(topic string, index int) string {
 	if index == 0 {
-		return t.first.Name
+		return topic
 	}
-	return t.first.Name + "/" + strconv.Itoa(index)
+	return topic + "/" + strconv.Itoa(index)
+}
+
+// The topic for which a log was created as a partition after the first, and its index. They are zero for other logs.
+func partitionOf(log *pb.LogInfo) (topic string, index int) {
+	slash := strings.LastIndex(log.GetName(), "/")
+	if slash < 1 || attribute(log, attributePartitionOf) == "" {
+		return "", 0
+	}
+	topic = log.Name[:slash]
+	index, err := strconv.Atoi(log.Name[slash+1:])
+	if err != nil || index < 1 || index >= MaxPartitions || partitionName(topic, index) != log.Name {
+		return "", 0
+	}
+	return topic, index
 }
 
 // Whether a log with the name of one of the partitions belongs to this topic, and not to another one of the same name.
@@ -150,6 +175,15 @@ func (c *Client) findTopic(ctx context.Context, name string, level Level) (topic
 	return topicOf(first)
 }
 
+// The newest description of a topic. It fails if the topic was deleted.
+func (c *Client) currentTopic(ctx context.Context, known topic) (topic, *Error) {
+	current, err := c.findTopic(ctx, known.first.Name, Linearizable)
+	if err == nil && !known.owns(current.first) {
+		return topic{}, newError(ErrLogRecreated, "the topic %q was deleted and created again", known.first.Name)
+	}
+	return current, err
+}
+
 // Accepts an older description if the first partition's group has no leader, so that the other partitions stay usable.
 func (c *Client) findTopicDespiteOutage(ctx context.Context, name string) (topic, *Error) {
 	ctx, cancel := c.limited(ctx)
@@ -171,8 +205,8 @@ func (c *Client) findTopicDespiteOutage(ctx context.Context, name string) (topic
 func (c *Client) watchTopic(ctx context.Context, known topic, grown func(topic)) {
 	for c.sleep(ctx, topicRefresh) {
 		// After an error the last description stays. The partitions report their own failures.
-		found, err := c.findTopic(ctx, known.first.Name, Linearizable)
-		if err == nil && known.owns(found.first) && found.partitions > known.partitions {
+		found, err := c.currentTopic(ctx, known)
+		if err == nil && found.partitions > known.partitions {
 			known = found
 			grown(found)
 		}
@@ -185,12 +219,10 @@ func (c *Client) findPartition(ctx context.Context, t topic, index int) (*pb.Log
 		return log, err
 	}
 	name := t.first.Name
-	current, err := c.findTopic(ctx, name, Linearizable)
+	current, err := c.currentTopic(ctx, t)
 	switch {
 	case err != nil:
 		return nil, err
-	case !t.owns(current.first):
-		return nil, newError(ErrLogRecreated, "the topic %q was deleted and created again", name)
 	case current.isCopy():
 		return nil, broken(EffectNone, "partition %d of %q has not been copied to this cluster yet", index, name)
 	case index >= current.created():
@@ -207,13 +239,59 @@ func (c *Client) findPartition(ctx context.Context, t topic, index int) (*pb.Log
 	return nil, err
 }
 
+// Like findPartition, but waits for a log that is still being created or copied.
+func (c *Client) awaitPartition(ctx context.Context, t topic, index int) (*pb.LogInfo, *Error) {
+	ctx, cancel := c.limited(ctx)
+	defer cancel()
+	log, err := c.findPartition(ctx, t, index)
+	for err != nil && err.Retryable && c.sleep(ctx, maxBackoff) {
+		log, err = c.findPartition(ctx, t, index)
+	}
+	return log, err
+}
+
 // Returns nil if the partition's log is missing, or another log has its name.
 func (c *Client) ownLog(ctx context.Context, t topic, index int) (*pb.LogInfo, *Error) {
-	log, _, err := c.describe(ctx, t.logName(index), Consistency{Level: Linearizable})
-	if err == nil && !t.owns(log) || err != nil && err.Kind == ErrLogNotFound {
+	log, err := c.logIfAny(ctx, t.logName(index))
+	if log == nil || !t.owns(log) {
+		return nil, err
+	}
+	return log, nil
+}
+
+// Returns nil if there is no such log.
+func (c *Client) logIfAny(ctx context.Context, name string) (*pb.LogInfo, *Error) {
+	log, _, err := c.describe(ctx, name, Consistency{Level: Linearizable})
+	if err != nil && err.Kind == ErrLogNotFound {
 		return nil, nil
 	}
 	return log, err
+}
+
+// Describes a partition as a read with this consistency sees it. Only the leader can say that it is missing.
+func (c *Client) readPartition(ctx context.Context, t topic, index int, consistency Consistency) (*pb.LogInfo, *Error) {
+	if index == 0 {
+		return t.first, nil
+	}
+	consistency.Bookmark = Bookmark{}
+	log, _, err := c.describe(ctx, t.logName(index), consistency)
+	if err == nil && !t.owns(log) || err != nil && isLogGone(err) {
+		return c.findPartition(ctx, t, index)
+	}
+	return log, err
+}
+
+// Describes a topic and all its partitions. The error names the first partition that is lost or can't be reached.
+func (c *Client) findPartitions(ctx context.Context, name string, consistency Consistency) (topic, []*pb.LogInfo, *Error) {
+	found, err := c.Table(name).topic(ctx, consistency)
+	if err != nil {
+		return topic{}, nil, err
+	}
+	logs := make([]*pb.LogInfo, found.partitions)
+	return found, logs, forPartitions(0, found.partitions, func(index int) (err *Error) {
+		logs[index], err = c.readPartition(ctx, found, index, consistency)
+		return err.inPartition(name, index)
+	})
 }
 
 // Takes a step for each partition from first to before end, and returns the error of the lowest one that fails.

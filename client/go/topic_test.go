@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"quorate"
+	"quorate/quorateadminv1"
 )
 
 // The partitions are those that Kafka's Java client computes.
@@ -38,32 +39,48 @@ type topicTest struct {
 const topicTestKeys = 30
 
 func TestTopicsOnRealNodes(t *testing.T) {
-	cluster := newRealCluster(t)
-	cluster.launcher = newLauncher(t, cluster.binaries, cluster.dir, "--nodes", "1", "--small-files", "--set", "groups=4")
-	cluster.endpoints = cluster.launcher.ask(t, "endpoints")
-	cluster.launcher.ask(t, "start", "node1")
-	client := cluster.client()
-	for name, test := range map[string]func(topicTest){
+	tests := map[string]func(topicTest){
 		"a-lost-partition-is-reported-and-stops-no-other": checkLostPartition,
 		"workers-rebalance-and-keep-each-key-in-order":    checkRebalancing,
 		"dead-letters-of-all-groups-reach-one-log":        checkTopicDeadLetters,
+		"a-dead-letter-that-moves-again-is-stored-once":   checkRepeatedDeadLetter,
 		"a-job-that-takes-too-long-comes-again":           checkTopicTimeLimit,
 		"added-partitions-lose-no-record":                 checkGrowth,
 		"a-last-attempt-risks-no-other-partition":         checkLastAttempts,
-	} {
+	}
+	runTopicTests(t, newRealCluster(t), currentLevel, tests, func(t topicTest) {
+		_, err := t.client.CreateTopic(t.ctx, t.topic, quorate.TopicOptions{Partitions: 6, MaxAge: time.Hour})
+		check(t, err)
+	})
+}
+
+// The format level that has everything that the client uses.
+const currentLevel = 15
+
+// Starts one node with several groups, and runs each test on a topic with the test's name, which create must create.
+func runTopicTests(
+	t *testing.T, cluster *realCluster, level uint32, tests map[string]func(topicTest), create func(topicTest),
+) {
+	const groups = 4
+	cluster.launcher = newLauncher(t, cluster.binaries, cluster.dir,
+		"--nodes", "1", "--small-files", "--set", fmt.Sprint("groups=", groups))
+	cluster.endpoints = cluster.launcher.ask(t, "endpoints")
+	cluster.launcher.ask(t, "start", "node1")
+	client := cluster.client()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	connection, err := client.Connection(cluster.endpoints[0])
+	check(t, err)
+	topicTest{T: t, ctx: ctx}.until("all groups have reached the format level", func() bool {
+		status, err := quorateadminv1.NewAdminServiceClient(connection).Status(ctx, &quorateadminv1.StatusRequest{})
+		isBelow := func(group *quorateadminv1.GroupStatus) bool { return group.Level < level }
+		return err == nil && len(status.Groups) == groups && !slices.ContainsFunc(status.Groups, isBelow)
+	})
+	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-			defer cancel()
 			own := topicTest{t, ctx, cluster, client, name}
-			// A new cluster takes a moment to reach the format level of topics.
-			own.until("the topic is created", func() bool {
-				_, err := client.CreateTopic(ctx, name, quorate.TopicOptions{Partitions: 6, IfAbsent: true, MaxAge: time.Hour})
-				if !errors.Is(err, quorate.ErrUnsupported) {
-					check(t, err)
-				}
-				return err == nil
-			})
+			create(own)
 			test(own)
 		})
 	}
@@ -271,6 +288,28 @@ func checkTopicDeadLetters(t topicTest) {
 	check(t, err)
 	if dead.NextOffset != topicTestKeys || len(groups) < 2 {
 		t.Errorf("there are %d dead letters from %d groups", dead.NextOffset, len(groups))
+	}
+}
+
+func checkRepeatedDeadLetter(t topicTest) {
+	_, err := t.client.CreateLog(t.ctx, "dead-once", quorate.CreateOptions{})
+	check(t, err)
+	_, err = t.client.Append(t.ctx, t.topic+"/1", quorate.Record{Headers: make([]quorate.Header, quorate.MaxHeaders)})
+	check(t, err)
+	// The rewind leaves the cursor as a crash before the acknowledgement does.
+	for _, cause := range []string{"first failure", "second failure"} {
+		_, err = t.client.RewindTopic(t.ctx, t.topic, "billing", quorate.FromOldest())
+		check(t, err)
+		worker := t.worker(quorate.ConsumeOptions{DeadLetterLog: "dead-once", MaxDeliveries: 1})
+		delivery, err := worker.Next(t.ctx)
+		check(t, err)
+		_, err = delivery.Reject(t.ctx, 0, errors.New(cause))
+		check(t, err)
+		check(t, worker.Close(t.ctx))
+	}
+	letters := recordsOf(t.T, t.client, "dead-once")
+	if len(letters) != 1 || !strings.HasSuffix(headersOf(letters[0]), "dead-letter-error=first failure") {
+		t.Errorf("the dead letters are %v", letters)
 	}
 }
 

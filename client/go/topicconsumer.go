@@ -57,8 +57,9 @@ type offer struct {
 //
 // The options are those of [Client.Consume], with these differences:
 //   - Shared and a Start at an offset are refused. Partitions that are added later start at their oldest record.
+//   - It also delivers the records that compaction has kept, so there may be gaps between deliveries.
 //   - MaxRecords limits a delivery. By default, the size adapts to about half a second of work.
-//   - DeadLetterLog may be in any group. A worker that dies while it moves a record can leave it there twice.
+//   - DeadLetterLog may be in any group. A record is appended there first, and then acknowledged.
 //   - The callbacks run on any goroutine, one call at a time, and must not wait for the consumer.
 func (c *Client) ConsumeTopic(
 	ctx context.Context, name, cursor string, options ConsumeOptions,
@@ -127,7 +128,7 @@ func (t *TopicConsumer) startAtEnd(ctx context.Context, found topic) *Error {
 }
 
 func (t *TopicConsumer) hasCursor(ctx context.Context, client *Client, log string) (bool, *Error) {
-	answer, err := client.describeCursors(ctx, log, t.cursor, "", Consistency{Level: Linearizable})
+	answer, err := client.AsLogs().describeCursors(ctx, log, t.cursor, "", Consistency{Level: Linearizable})
 	switch {
 	case err != nil && err.Kind != ErrCursorNotFound:
 		return false, err
@@ -156,7 +157,7 @@ func (t *TopicConsumer) ensureCursor(
 	}
 	claimed, err := client.claim(ctx, log.Name, t.cursor, ClaimOptions{
 		Worker: t.options.Worker, Lease: time.Second, Create: true, Start: start, Incarnation: log.Incarnation,
-	}, 0)
+	}, workerTerms{ofTopic: true})
 	if err != nil || claimed.Claim == 0 {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"time"
 
@@ -13,6 +12,10 @@ import (
 
 // Kafka's rule, which also excludes "." and "..".
 var topicName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,249}$`)
+
+// No log has this incarnation. Nodes authorize a call before anything else, so one that names it only shows whether the
+// caller has the permission.
+const noIncarnation = ^uint64(0)
 
 // TopicOptions are the settings of a new topic. `quorate topic configure` changes these and all others.
 type TopicOptions struct {
@@ -35,14 +38,10 @@ func (c *Client) CreateTopic(ctx context.Context, name string, options TopicOpti
 	if options.Partitions == 0 {
 		options.Partitions = 1
 	}
-	if !topicName.MatchString(name) || name == "." || name == ".." {
-		return TopicInfo{}, newError(ErrInvalid, `a topic's name is 1 to 249 of A-Z a-z 0-9 . _ -, and neither "." nor ".."`)
+	if err := checkTopic(name, options.Partitions); err != nil {
+		return TopicInfo{}, err
 	}
-	if options.Partitions < 1 || options.Partitions > MaxPartitions {
-		return TopicInfo{}, newError(ErrInvalid, "a topic has 1 to %d partitions, not %d", MaxPartitions, options.Partitions)
-	}
-	random := NewProducerID()
-	id := fmt.Sprintf("%x-%x-%x-%x-%x", random[:4], random[4:6], random[6:8], random[8:10], random[10:])
+	id := newTopicID()
 	found, err := c.findTopic(ctx, name, Linearizable)
 	if err != nil && err.Kind == ErrLogNotFound {
 		found, err = c.beginTopic(ctx, name, id, options)
@@ -51,9 +50,8 @@ func (c *Client) CreateTopic(ctx context.Context, name string, options TopicOpti
 		return TopicInfo{}, err
 	}
 	if err := c.finishTopic(ctx, found); err != nil {
-		err = err.withEffect(EffectUnknown)
-		err.Message = fmt.Sprintf("the topic %q may lack partitions until its creation is repeated: %s", name, err.Message)
-		return TopicInfo{}, err
+		return TopicInfo{}, err.within("the topic %q may lack partitions until its creation is repeated", name).
+			withEffect(EffectUnknown)
 	}
 	if found.id() != id && !options.IfAbsent {
 		return TopicInfo{}, newError(ErrLogExists, "the topic %q already exists", name)
@@ -61,8 +59,30 @@ func (c *Client) CreateTopic(ctx context.Context, name string, options TopicOpti
 	return c.DescribeTopic(ctx, name)
 }
 
+func checkTopic(name string, partitions int) *Error {
+	if !topicName.MatchString(name) || name == "." || name == ".." {
+		return newError(ErrInvalid, `a topic's name is 1 to 249 of A-Z a-z 0-9 . _ -, and neither "." nor ".."`)
+	}
+	if partitions < 1 || partitions > MaxPartitions {
+		return newError(ErrInvalid, "a topic has 1 to %d partitions, not %d", MaxPartitions, partitions)
+	}
+	return nil
+}
+
+func newTopicID() string {
+	random := NewProducerID()
+	return fmt.Sprintf("%x-%x-%x-%x-%x", random[:4], random[4:6], random[6:8], random[8:10], random[10:])
+}
+
 // Creates the first log, which defines the topic. Returns another topic if that has taken the name.
 func (c *Client) beginTopic(ctx context.Context, name, id string, options TopicOptions) (topic, *Error) {
+	earlier, err := c.logIfAny(ctx, name)
+	if attribute(earlier, attributeDeleting) != "" {
+		err = c.removeTopic(ctx, earlier)
+	}
+	if err != nil {
+		return topic{}, err
+	}
 	entries := []*pb.Attribute{
 		{Name: attributeID, Value: id}, {Name: attributePartitions, Value: strconv.Itoa(options.Partitions)},
 	}
@@ -86,81 +106,98 @@ func (c *Client) beginTopic(ctx context.Context, name, id string, options TopicO
 	return topicOf(answer.Log)
 }
 
-// Checks that no log is in the way, and that the caller may finish the creation. While a topic is marked as unfinished,
-// a lost partition would come back empty.
 func (c *Client) checkNewTopic(ctx context.Context, planned topic) *Error {
+	// A topic of this name may have lost its first log. A caller that can't see that may still create one log.
+	second, _ := c.logIfAny(ctx, planned.logName(1))
+	if _, index := partitionOf(second); index > 0 {
+		return newError(ErrInvalid, "the topic %q has lost its partition 0; restore it, or delete the topic",
+			planned.first.Name)
+	}
 	if planned.partitions == 1 {
-		// A topic of this name may have lost its first log. A caller that can't see that may still create one log.
-		second, _, _ := c.describe(ctx, planned.logName(1), Consistency{Level: Linearizable})
-		if attribute(second, attributePartitionOf) != "" {
-			return newError(ErrInvalid, "the topic %q has lost its partition 0; restore it, or delete the topic",
-				planned.first.Name)
-		}
 		return nil
 	}
-	// Nodes authorize a call before anything else, and no log has this incarnation.
-	probe := &pb.SetAttributesRequest{Name: planned.first.Name, Incarnation: new(^uint64(0))}
-	if err := c.setAttributes(ctx, probe); err != nil && err.Kind != ErrLogNotFound && err.Kind != ErrLogRecreated {
+	return c.checkNewPartitions(ctx, planned, 1)
+}
+
+// Checks that no log is in the way of the partitions from this index on, and that the caller may finish their creation.
+// While a topic is marked as unfinished, a lost partition would come back empty.
+func (c *Client) checkNewPartitions(ctx context.Context, planned topic, from int) *Error {
+	absent := &pb.LogInfo{Name: planned.first.Name, Incarnation: noIncarnation}
+	if _, err := c.changeAttributes(ctx, absent, nil); err != nil {
 		return err
 	}
-	return forPartitions(1, planned.partitions, func(index int) *Error {
-		_, _, err := c.describe(ctx, planned.logName(index), Consistency{Level: Linearizable})
-		switch {
-		case err == nil:
-			return nameTaken(planned, index)
-		case err.Kind == ErrLogNotFound:
-			return nil
-		}
+	// No log can have a limit of 0.
+	probe := &pb.CreateLogRequest{
+		Name: planned.logName(planned.partitions - 1), IfAbsent: true, Retention: &pb.Retention{MaxBytes: new(uint64(0))},
+	}
+	if _, err := c.sendCreate(ctx, probe); err != nil && err.Kind != ErrInvalid && err.Kind != ErrConflict {
 		return err
+	}
+	return forPartitions(from, planned.partitions, func(index int) *Error {
+		log, err := c.logIfAny(ctx, planned.logName(index))
+		if log == nil {
+			return err
+		}
+		return checkReplaceable(planned, log)
 	})
 }
 
-func nameTaken(t topic, index int) *Error {
+// Refuses a log in the place of a new partition, unless an earlier topic of that name left it behind empty.
+func checkReplaceable(t topic, log *pb.LogInfo) *Error {
+	if _, index := partitionOf(log); index > 0 && log.StartOffset == log.NextOffset && log.Table.GetKeys() == 0 {
+		return nil
+	}
 	return newError(ErrInvalid, "the topic %q needs the name of the log %q, which is not one of its partitions; use "+
-		"another name, or restore or delete the topic that left it behind", t.first.Name, t.logName(index))
+		"another name, or restore or delete the topic that left it behind", t.first.Name, log.Name)
 }
 
-// Creates the partitions that a topic has yet to get, with the limits of the first, and records that they exist.
+// Creates the partitions that a topic has yet to get, and records that they exist.
 func (c *Client) finishTopic(ctx context.Context, found topic) *Error {
 	if found.isCopy() || found.created() >= found.partitions {
 		return nil
 	}
-	first := found.first
 	err := forPartitions(found.created(), found.partitions, func(index int) *Error {
-		answer, err := c.sendCreate(ctx, &pb.CreateLogRequest{
-			Name: found.logName(index), IfAbsent: true, Retention: first.Retention, Table: first.Table.GetLimits(),
-			Attributes: &pb.Attributes{Entries: []*pb.Attribute{{Name: attributePartitionOf, Value: found.id()}}},
-		})
-		if err == nil && !found.owns(answer.Log) {
-			return nameTaken(found, index)
-		}
-		return err
+		return c.createPartition(ctx, found, index)
 	})
 	if err != nil {
 		return err
 	}
-	entries := slices.DeleteFunc(slices.Clone(first.Attributes.Entries), func(entry *pb.Attribute) bool {
-		return entry.Name == attributeCreating || entry.Name == attributeCreated
-	})
-	entries = append(entries, &pb.Attribute{Name: attributeCreated, Value: strconv.Itoa(found.partitions)})
-	err = c.setAttributes(ctx, &pb.SetAttributesRequest{
-		Name: first.Name, Attributes: &pb.Attributes{Entries: entries},
-		Incarnation: &first.Incarnation, ExpectedVersion: &first.Attributes.Version,
-	})
-	if err == nil || err.Kind != ErrConflict {
+	changes := map[string]string{attributeCreating: "", attributeCreated: strconv.Itoa(found.partitions)}
+	if stored, err := c.changeAttributes(ctx, found.first, changes); stored != nil || err != nil {
 		return err
 	}
-	changed, err := c.findTopic(ctx, first.Name, Linearizable)
+	changed, err := c.currentTopic(ctx, found)
 	if err != nil {
 		return err
 	}
 	return c.finishTopic(ctx, changed)
 }
 
-func (c *Client) setAttributes(ctx context.Context, request *pb.SetAttributesRequest) *Error {
-	_, _, err := perform(ctx, c, writeCall(request.Name, true), unary(c, true,
-		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetAttributesResponse, error) {
-			return stub.SetAttributes(ctx, request)
-		}))
-	return err
+// Creates a partition with the limits of the first, unless it exists.
+func (c *Client) createPartition(ctx context.Context, found topic, index int) *Error {
+	request := &pb.CreateLogRequest{
+		Name: found.logName(index), IfAbsent: true, Retention: found.first.Retention, Table: found.first.Table.GetLimits(),
+		Attributes: found.partitionAttributes(index),
+	}
+	for {
+		answer, err := c.sendCreate(ctx, request)
+		log := answer.GetLog()
+		if err != nil && err.Kind == ErrLogExists {
+			// An ordinary log has the table's name.
+			log, _, err = c.describe(ctx, request.Name, Consistency{Level: Linearizable})
+		}
+		if err != nil || found.owns(log) {
+			return err
+		}
+		// A partition is created after its topic. So if this topic still exists, the log is from an earlier one.
+		if _, err := c.currentTopic(ctx, found); err != nil {
+			return err
+		}
+		if err := checkReplaceable(found, log); err != nil {
+			return err
+		}
+		if err := c.deleteIfPresent(ctx, log.Name, log.Incarnation); err != nil {
+			return err
+		}
+	}
 }

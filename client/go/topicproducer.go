@@ -96,12 +96,7 @@ func (p *TopicProducer) Send(ctx context.Context, record Record) (Sent, error) {
 }
 
 func (p *TopicProducer) open(ctx context.Context, known topic, index int) (*Producer, *Error) {
-	ctx, cancel := p.client.limited(ctx)
-	defer cancel()
-	log, err := p.client.findPartition(ctx, known, index)
-	for err != nil && err.Retryable && p.client.sleep(ctx, maxBackoff) {
-		log, err = p.client.findPartition(ctx, known, index)
-	}
+	log, err := p.client.awaitPartition(ctx, known, index)
 	if err != nil {
 		return nil, err
 	}

@@ -74,9 +74,9 @@ func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
 		}
 	}
 	records, failure := c.read(ctx)
-	err := (*Error)(nil)
-	if failure != nil && !errors.Is(failure, io.EOF) && !errors.As(failure, &err) {
-		err = newError(ErrInternal, "%v", failure)
+	var err *Error
+	if !errors.Is(failure, io.EOF) {
+		err = asError(failure)
 	}
 	handed := &c.work.handed[0]
 	switch {
@@ -163,10 +163,10 @@ func (c *Consumer) claim(ctx context.Context, client *Client) (Claimed, *Error) 
 	if size <= 0 {
 		size = c.size.next
 	}
-	maxDeliveries := c.options.MaxDeliveries
+	terms := workerTerms{maxDeliveries: c.options.MaxDeliveries}
 	if c.partition != nil {
 		// A limit tells the cluster that the dead-letter log must stay in this group, which would block splits.
-		maxDeliveries = 0
+		terms = workerTerms{ofTopic: true}
 	}
 	c.asked = true
 	claimed, err := client.claim(ctx, c.log, c.cursor, ClaimOptions{
@@ -177,7 +177,7 @@ func (c *Consumer) claim(ctx context.Context, client *Client) (Claimed, *Error) 
 		Create:     !c.opened,
 		Shared:     c.options.Shared,
 		Start:      c.options.Start,
-	}, maxDeliveries)
+	}, terms)
 	c.asked = err != nil && err.Effect == EffectUnknown
 	if err != nil {
 		return Claimed{}, err
@@ -256,6 +256,7 @@ func (c *Consumer) read(ctx context.Context) ([]ReadRecord, error) {
 		if handed.To == 0 {
 			tailer, err := c.persistent.Tail(ctx, c.log, TailOptions{
 				From: FromOffset(handed.From), Consistency: consistency, Incarnation: work.incarnation,
+				Compacted: c.partition != nil,
 			})
 			if err != nil {
 				return nil, err

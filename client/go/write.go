@@ -46,16 +46,18 @@ func (t *Table) Delete(ctx context.Context, key string, conditions ...KeyConditi
 // It takes effect exactly once: if an answer is lost, the client's retry reports the original success, and not a
 // mismatch with its own row. It fails with [ErrKeyMismatch] if a condition does not hold, and with [ErrTableFull] if
 // the table would grow past its limits.
+//
+// No write is atomic across the partitions of a topic. So it fails with [ErrInvalid] if its keys are in different ones,
+// or if it has a condition on a key that is in several. A writer epoch, an expected offset or a producer needs
+// [Table.Partition].
 func (t *Table) Write(
 	ctx context.Context, records []Record, options AppendOptions, conditions ...KeyCondition,
 ) (Appended, error) {
 	options.Incarnation = cmp.Or(options.Incarnation, t.incarnation)
-	appended, err := t.client.WriteTables(ctx, AppendPart{Log: t.name, Records: records, Options: options, If: conditions})
+	part := AppendPart{Log: t.name, Records: records, Options: options, If: conditions}
+	appended, err := t.client.writeTables(ctx, t.session, []AppendPart{part})
 	if err != nil {
 		return Appended{}, err
-	}
-	if t.session != nil {
-		t.session.Observe(t.name, appended[0])
 	}
 	return appended[0], nil
 }
@@ -63,7 +65,33 @@ func (t *Table) Write(
 // WriteTables is like [Table.Write] for several tables of one group: it changes all of them, or none. Unlike
 // [Client.AppendMulti], it chooses an id for each part that has no producer.
 func (c *Client) WriteTables(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
-	parts = slices.Clone(parts)
+	return c.writeTables(ctx, nil, parts)
+}
+
+// WriteTables changes tables like [Client.WriteTables]. Later reads of the session include the changes.
+func (s *Session) WriteTables(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
+	return s.client.writeTables(ctx, s, parts)
+}
+
+func (c *Client) writeTables(ctx context.Context, session *Session, parts []AppendPart) ([]Appended, error) {
+	ctx, cancel := c.limited(ctx)
+	defer cancel()
+	whole := slices.Clone(parts)
+	for at := range whole {
+		whole[at].solePartition = !c.asLogs
+	}
+	appended, err := c.writeLogs(ctx, session, whole)
+	if err != nil && err.partitioned && err.Effect == EffectNone {
+		appended, err = c.writePartitions(ctx, session, parts)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return appended, nil
+}
+
+// Writes to exactly the logs of these parts, and chooses their producers in place.
+func (c *Client) writeLogs(ctx context.Context, session *Session, parts []AppendPart) ([]Appended, *Error) {
 	for at := range parts {
 		part := &parts[at]
 		part.table = true
@@ -71,18 +99,14 @@ func (c *Client) WriteTables(ctx context.Context, parts ...AppendPart) ([]Append
 			if part.Options.Sequence != 0 {
 				return nil, newError(ErrInvalid, "a sequence needs a producer id")
 			}
-			part.Options.Producer, part.ownProducer = NewProducerID(), true
+			part.Options.Producer = NewProducerID()
+			part.ownProducer = true
 		}
 	}
-	return c.AppendMulti(ctx, parts...)
-}
-
-// WriteTables changes tables like [Client.WriteTables]. Later reads of the session include the changes.
-func (s *Session) WriteTables(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
-	all, err := s.client.WriteTables(ctx, parts...)
+	all, err := c.appendStep(ctx, nil, parts, nil)
 	for at, appended := range all {
-		if !parts[at].onlyChecks() {
-			s.Observe(parts[at].Log, appended)
+		if session != nil && !parts[at].onlyChecks() {
+			session.Observe(parts[at].Log, appended)
 		}
 	}
 	return all, err

@@ -19,6 +19,8 @@ import (
 // A command from the harness. The README lists them.
 type command struct {
 	tableCommand
+	topicCommand
+	scheduleCommand
 	Do             string   `json:"do"`
 	Log            string   `json:"log"`
 	Records        []string `json:"records"`
@@ -144,6 +146,8 @@ func run(client *quorate.Client, c command) (answer, error) {
 		return work(ctx, client, c)
 	case "topic":
 		return callTopic(ctx, client, c)
+	case "schedule":
+		return callSchedule(ctx, client, c)
 	case "consume":
 		return answer{}, consume(ctx, client, c)
 	default:

@@ -15,13 +15,13 @@ const largeBytes = 100_000
 
 // The fields that only the command "table" has.
 type tableCommand struct {
-	Call     string         `json:"call"`
-	Value    string         `json:"value"`
-	TTLMS    *int64         `json:"ttl_ms"`
-	Expect   map[string]any `json:"expect"`
-	Prefix   string         `json:"prefix"`
-	Reverse  bool           `json:"reverse"`
-	KeysOnly bool           `json:"keys_only"`
+	Call     string `json:"call"`
+	Value    string `json:"value"`
+	TTLMS    *int64 `json:"ttl_ms"`
+	Expect   any    `json:"expect"`
+	Prefix   string `json:"prefix"`
+	Reverse  bool   `json:"reverse"`
+	KeysOnly bool   `json:"keys_only"`
 }
 
 func callTable(ctx context.Context, client *quorate.Client, c command) (answer, error) {
@@ -86,15 +86,9 @@ func writeRows(ctx context.Context, client *quorate.Client, c command) (uint64, 
 		parts[0].Records = append(parts[0].Records, record)
 	}
 	check := quorate.AppendPart{Log: c.To}
-	for key, expected := range c.Expect {
-		switch offset := expected.(type) {
-		case float64:
-			check.If = append(check.If, quorate.IfOffset(key, uint64(offset)))
-		case string:
-			check.If = append(check.If, quorate.IfPresent(key))
-		default:
-			check.If = append(check.If, quorate.IfAbsent(key))
-		}
+	byKey, _ := c.Expect.(map[string]any)
+	for key, expected := range byKey {
+		check.If = append(check.If, condition(key, expected))
 	}
 	if len(check.If) > 0 {
 		parts = append(parts, check)
@@ -104,6 +98,17 @@ func writeRows(ctx context.Context, client *quorate.Client, c command) (uint64, 
 		return 0, err
 	}
 	return appended[0].FirstOffset, nil
+}
+
+// A row is expected at an offset, to be absent, or to be present.
+func condition(key string, expected any) quorate.KeyCondition {
+	if offset, isOffset := expected.(float64); isOffset {
+		return quorate.IfOffset(key, uint64(offset))
+	}
+	if expected == nil || expected == "absent" {
+		return quorate.IfAbsent(key)
+	}
+	return quorate.IfPresent(key)
 }
 
 func scan(ctx context.Context, client *quorate.Client, c command) (answer, error) {

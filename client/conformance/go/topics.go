@@ -8,6 +8,20 @@ import (
 	"quorate"
 )
 
+// The fields that only the command "topic" has.
+type topicCommand struct {
+	Table     bool     `json:"table"`
+	Defaults  bool     `json:"defaults"`
+	Key       *string  `json:"key"`
+	Keys      []string `json:"keys"`
+	Partition *int     `json:"partition"`
+	Target    string   `json:"target"`
+	By        string   `json:"by"`
+	With      string   `json:"with"`
+}
+
+var lacksSettings = answer{"lacks": "the Go SDK has no settings of topics"}
+
 // The worker that stays open from join to leave.
 var member *quorate.TopicConsumer
 
@@ -15,7 +29,34 @@ func callTopic(ctx context.Context, client *quorate.Client, c command) (answer, 
 	var err error
 	switch c.Call {
 	case "create":
+		if c.Table || c.Defaults {
+			return lacksSettings, nil
+		}
 		_, err = client.CreateTopic(ctx, c.Log, quorate.TopicOptions{Partitions: c.Partitions})
+	case "settings", "differences":
+		return lacksSettings, nil
+	case "grow":
+		_, err = client.GrowTopic(ctx, c.Log, c.Partitions)
+	case "delete":
+		err = client.DeleteTopic(ctx, c.Log)
+	case "list":
+		return listTopics(ctx, client, c)
+	case "put", "remove", "get":
+		return callKeys(ctx, client, c)
+	case "scan":
+		return scanTopic(ctx, client, c)
+	case "read":
+		return topicRecords(client.ReadTopic(ctx, c.Log, quorate.TopicReadOptions{}), -1, nil)
+	case "tail":
+		return tailTopic(ctx, client, c)
+	case "rewind":
+		_, err = client.RewindTopic(ctx, c.Log, c.Cursor, rewindTarget(c))
+	case "lag":
+		return lag(ctx, client, c)
+	case "cursors":
+		return listCursors(ctx, client, c)
+	case "released":
+		return countWarnings(ctx, client, c)
 	case "send":
 		return send(ctx, client, c)
 	case "join":

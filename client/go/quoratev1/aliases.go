@@ -168,6 +168,8 @@ const ErrorReason_ERROR_REASON_EXPIRED_TOKEN = pb.ErrorReason_ERROR_REASON_EXPIR
 const ErrorReason_ERROR_REASON_MISSING_RULE = pb.ErrorReason_ERROR_REASON_MISSING_RULE
 const ErrorReason_ERROR_REASON_MISSING_LOG = pb.ErrorReason_ERROR_REASON_MISSING_LOG
 const ErrorReason_ERROR_REASON_PARTITIONED = pb.ErrorReason_ERROR_REASON_PARTITIONED
+const ErrorReason_ERROR_REASON_FULL_LOG = pb.ErrorReason_ERROR_REASON_FULL_LOG
+const ErrorReason_ERROR_REASON_FULL_QUEUE = pb.ErrorReason_ERROR_REASON_FULL_QUEUE
 
 var ErrorReason_name = pb.ErrorReason_name
 var ErrorReason_value = pb.ErrorReason_value

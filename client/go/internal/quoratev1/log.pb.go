@@ -885,6 +885,10 @@ const (
 	ErrorReason_ERROR_REASON_MISSING_LOG ErrorReason = 5
 	// INVALID: the call means a whole topic, and the log is only its partition 0.
 	ErrorReason_ERROR_REASON_PARTITIONED ErrorReason = 6
+	// LOG_FULL: only a higher limit or a trim frees capacity.
+	ErrorReason_ERROR_REASON_FULL_LOG ErrorReason = 7
+	// LOG_FULL: the log trims acknowledged records, and some cursor has yet to acknowledge its oldest.
+	ErrorReason_ERROR_REASON_FULL_QUEUE ErrorReason = 8
 )
 
 // Enum value maps for ErrorReason.
@@ -897,6 +901,8 @@ var (
 		4: "ERROR_REASON_MISSING_RULE",
 		5: "ERROR_REASON_MISSING_LOG",
 		6: "ERROR_REASON_PARTITIONED",
+		7: "ERROR_REASON_FULL_LOG",
+		8: "ERROR_REASON_FULL_QUEUE",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":     0,
@@ -906,6 +912,8 @@ var (
 		"ERROR_REASON_MISSING_RULE":    4,
 		"ERROR_REASON_MISSING_LOG":     5,
 		"ERROR_REASON_PARTITIONED":     6,
+		"ERROR_REASON_FULL_LOG":        7,
+		"ERROR_REASON_FULL_QUEUE":      8,
 	}
 )
 
@@ -1349,7 +1357,7 @@ type AppendConditions struct {
 	// At most 64, each for another key. They imply `table`, and need the permission `read` too. Otherwise KEY_MISMATCH.
 	Keys []*KeyCondition `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
 	// The caller means the whole topic of this name. If the log is partition 0 of several, the append is refused with
-	// INVALID and the reason PARTITIONED. Releases before 0.10.0 ignore this.
+	// INVALID and the reason PARTITIONED. Ignored below format level 15.
 	SolePartition bool `protobuf:"varint,7,opt,name=sole_partition,json=solePartition,proto3" json:"sole_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8421,7 +8429,8 @@ type ReadResponse struct {
 	Rows []*Row `protobuf:"bytes,5,rep,name=rows,proto3" json:"rows,omitempty"`
 	// With TailRequest.filter, in every message: all matching records below this offset have been sent. Continue from here
 	// after a failure. It also advances while nothing matches. Once it has reached the `next_offset` of a header, the
-	// caller has everything that the header's age refers to.
+	// caller has everything that the header's age refers to. With `compacted`, each message below `start_offset` has it too,
+	// and may have no batches.
 	FilteredTo    *uint64 `protobuf:"varint,6,opt,name=filtered_to,json=filteredTo,proto3,oneof" json:"filtered_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8714,6 +8723,10 @@ type TableLimits struct {
 	// at the time in the header `schedule-at`, in decimal milliseconds since the Unix epoch, or else Record.ttl_ms after
 	// the row's timestamp. It needs exactly one of the two. The log gets the record with its own key, and without those
 	// headers and Record.ttl_ms.
+	//
+	// A log that is named exactly `{7}` has the schedule `{7}.later`. Here a Record.ttl_ms of 0 means at once. Rows are refused
+	// while the log is missing, fenced or a table that compacts. DeleteLog of the log is refused while the schedule has rows,
+	// and otherwise deletes both.
 	//
 	// Only in CreateLog, which then needs `append` and `configure` on that log. Requires format level 15. Releases before
 	// 0.10.0 ignore this: check the LogInfo of the answer.
@@ -9833,7 +9846,7 @@ type ErrorDetail struct {
 	// With MISSING_RULE: the principal, and a rule that would allow the call, such as "read:orders".
 	Principal string `protobuf:"bytes,20,opt,name=principal,proto3" json:"principal,omitempty"`
 	Rule      string `protobuf:"bytes,21,opt,name=rule,proto3" json:"rule,omitempty"`
-	// With MISSING_LOG: the log's name.
+	// With MISSING_LOG, PARTITIONED, FULL_LOG and FULL_QUEUE: the log's name.
 	Log string `protobuf:"bytes,22,opt,name=log,proto3" json:"log,omitempty"`
 	// With PARTITIONED: the number of partitions.
 	Partitions    uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
@@ -10961,7 +10974,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xe6\x01\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\x9e\x02\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_MALFORMED_BATCH\x10\x01\x12\x1c\n" +
@@ -10969,7 +10982,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x1aERROR_REASON_EXPIRED_TOKEN\x10\x03\x12\x1d\n" +
 	"\x19ERROR_REASON_MISSING_RULE\x10\x04\x12\x1c\n" +
 	"\x18ERROR_REASON_MISSING_LOG\x10\x05\x12\x1c\n" +
-	"\x18ERROR_REASON_PARTITIONED\x10\x06*\xac\x01\n" +
+	"\x18ERROR_REASON_PARTITIONED\x10\x06\x12\x19\n" +
+	"\x15ERROR_REASON_FULL_LOG\x10\a\x12\x1b\n" +
+	"\x17ERROR_REASON_FULL_QUEUE\x10\b*\xac\x01\n" +
 	"\x0eArchiveFailure\x12\x1f\n" +
 	"\x1bARCHIVE_FAILURE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eARCHIVE_FAILURE_NOT_CONFIGURED\x10\x01\x12\x1e\n" +
